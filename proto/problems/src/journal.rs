@@ -6,7 +6,7 @@ use crate::code::Code;
 use crate::event::{Cursor, End, Event, Happening, OnAir, SOURCES_MAX, Tracing};
 use crate::problem::{Problem, Subject};
 
-/// Events that a node keeps in memory, about 10 MB at most.
+/// Events that a node keeps in memory, about 3 MB.
 pub const EVENTS_MAX: usize = 10_000;
 
 /// The events after a cursor.
@@ -22,7 +22,7 @@ pub struct Batch {
 
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
-    events: VecDeque<Event>,
+    events: VecDeque<Encoded>,
     /// The newest event of each source.
     pub(crate) head: Cursor,
     /// The streams that have begun and not ended, by path and epoch.
@@ -35,6 +35,30 @@ pub(crate) struct Journal {
     pub(crate) jobs: BTreeMap<(String, String, u32), (String, Opened)>,
     /// The problems that have begun and not ended, by code, subject and node. The node is empty for a cluster-wide problem.
     pub(crate) problems: BTreeMap<(String, Subject, String), (Problem, Opened)>,
+}
+
+/// An event as JSON, which takes a quarter of the memory of an [`Event`].
+#[derive(Debug)]
+struct Encoded {
+    source: u32,
+    number: u64,
+    json: Box<[u8]>,
+}
+
+impl Encoded {
+    fn of(event: &Event) -> Self {
+        let json = serde_json::to_vec(event).unwrap_or_default();
+        Self {
+            source: event.source,
+            number: event.number,
+            // A copy has the exact size. The allocator would shrink the vector in place and keep its whole block.
+            json: json.as_slice().into(),
+        }
+    }
+
+    fn decode(&self) -> Option<Event> {
+        serde_json::from_slice(&self.json).ok()
+    }
 }
 
 /// Who has begun something.
@@ -80,7 +104,7 @@ impl Journal {
         if self.events.len() == EVENTS_MAX {
             self.events.pop_front();
         }
-        self.events.push_back(event);
+        self.events.push_back(Encoded::of(&event));
         if self.head.0.len() > SOURCES_MAX {
             self.forget_oldest_source();
         }
@@ -215,25 +239,31 @@ impl Journal {
         open.or_else(lost).cloned().unwrap_or_default()
     }
 
+    /// The events after a cursor, newest first, because most callers lack only the newest events.
+    fn newer(&self, cursor: &Cursor) -> impl Iterator<Item = &Encoded> {
+        let lacking = self.head.0.iter();
+        let lacking = lacking.map(|(source, last)| last.saturating_sub(cursor.of(*source)));
+        let lacking = lacking.fold(0, u64::saturating_add);
+        let newer = self.events.iter().rev();
+        let newer = newer.filter(|it| it.number > cursor.of(it.source));
+        newer.take(lacking.try_into().unwrap_or(usize::MAX))
+    }
+
+    pub(crate) fn count_after(&self, cursor: &Cursor) -> usize {
+        self.newer(cursor).count()
+    }
+
     /// At most `limit` events after a cursor.
     pub(crate) fn after(&self, cursor: &Cursor, limit: usize) -> Batch {
         let mut batch = Batch {
             next: cursor.clone(),
             ..Batch::default()
         };
-        // Most callers lack only the newest events, so the search begins at the end.
-        let lacking = self.head.0.iter();
-        let lacking = lacking.map(|(source, last)| last.saturating_sub(cursor.of(*source)));
-        let lacking = lacking.fold(0, u64::saturating_add);
-        let newer = self.events.iter().rev();
-        let newer = newer.filter(|it| it.number > cursor.of(it.source));
-        let newer: Vec<_> = newer
-            .take(lacking.try_into().unwrap_or(usize::MAX))
-            .collect();
-        for event in newer.iter().rev().take(limit) {
+        let newer: Vec<_> = self.newer(cursor).collect();
+        for event in newer.iter().rev().take(limit).filter_map(|it| it.decode()) {
             batch.has_gap |= event.number - 1 > batch.next.of(event.source);
-            batch.next.pass(event);
-            batch.events.push((*event).clone());
+            batch.next.pass(&event);
+            batch.events.push(event);
         }
         if newer.len() <= limit {
             for (source, last) in &self.head.0 {

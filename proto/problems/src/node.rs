@@ -193,7 +193,7 @@ impl Node {
     /// Takes an origin's answer to a report. Returns whether that origin lacks something, so that the next report is due.
     pub fn handle_receipt(&mut self, receipt: &Receipt) -> bool {
         self.note_delivered(&receipt.delivered);
-        let lacks_events = !self.journal.after(&receipt.events, 1).events.is_empty();
+        let lacks_events = self.journal.count_after(&receipt.events) > 0;
         lacks_events || receipt.revision != Some(self.monitor.revision)
     }
 
@@ -271,7 +271,7 @@ impl Node {
     /// How many events the webhook lacks that no other origin would send.
     #[must_use]
     pub fn stranded(&self, now: Now) -> usize {
-        let lacking = || self.journal.after(&self.delivered, usize::MAX).events.len();
+        let lacking = || self.journal.count_after(&self.delivered);
         self.undelivered(now).map_or(0, |_| lacking())
     }
 
