@@ -111,6 +111,7 @@ struct State {
     /// How often the stream has ended.
     ends: u64,
     is_unpublished: bool,
+    has_publisher: bool,
     /// Span context of the publish.
     publish: Option<SpanPlace>,
     /// When the oldest sound arrived that waits for a picture.
@@ -408,6 +409,7 @@ impl Feed {
                 behind: None,
                 ends: 0,
                 is_unpublished: false,
+                has_publisher: false,
                 publish: None,
                 sound_since: None,
                 traced: Arrived::default(),
@@ -453,6 +455,7 @@ impl Output<Spans> for Shared {
             return;
         }
         state.bursts.clear();
+        state.has_publisher = event.has_publisher().unwrap_or(state.has_publisher);
         match event {
             Event::Attached {
                 mut backlog,

@@ -63,6 +63,7 @@ struct Packed {
     queues: [Waiting; 2],
     /// Whether the stream has a publisher, or had one.
     is_known: AtomicBool,
+    has_publisher: AtomicBool,
     /// Whether requests must not wait for it any more.
     is_given_up: AtomicBool,
     /// Span context of the publish.
@@ -270,7 +271,7 @@ impl Live {
 
     /// Why the stream has no segment.
     pub(crate) fn why_no_media(&self) -> Fault {
-        let is_published = self.packed.is_known.load(Ordering::Relaxed);
+        let is_published = self.packed.has_publisher.load(Ordering::Relaxed);
         self.subscription.why_absent(is_published)
     }
 
@@ -322,6 +323,7 @@ impl Packed {
             last_part: Mutex::default(),
             queues: [Waiting::new(Turn::before(&playlists, 0)), playlists],
             is_known: AtomicBool::new(false),
+            has_publisher: AtomicBool::new(false),
             is_given_up: AtomicBool::new(false),
             publish: Mutex::default(),
             traced: Mutex::default(),
@@ -379,14 +381,12 @@ impl Output<Spans> for Packed {
         if self.short.get().is_some() {
             return;
         }
-        let has_publisher = match &event {
-            Event::Attached { backlog, .. } => backlog.head().is_some(),
-            Event::Published | Event::Media { .. } => true,
-            Event::Behind { .. } | Event::Concluded | Event::Unpublished | Event::Traced { .. } => {
-                false
-            }
-        };
-        self.is_known.fetch_or(has_publisher, Ordering::Relaxed);
+        if let Some(has_publisher) = event.has_publisher() {
+            self.has_publisher.store(has_publisher, Ordering::Relaxed);
+            self.is_known.fetch_or(has_publisher, Ordering::Relaxed);
+        } else if matches!(&event, Event::Attached { backlog, .. } if !backlog.is_empty()) {
+            self.is_known.store(true, Ordering::Relaxed);
+        }
         if let Event::Attached { publish, .. } | Event::Traced { publish, .. } = &event {
             *lock(&self.publish) = *publish;
         }

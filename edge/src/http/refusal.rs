@@ -50,7 +50,10 @@ pub(super) fn short(why: Short) -> Response {
 pub(super) fn absent(why: Fault) -> Response {
     let response = if why == Fault::CUT_OFF {
         refuse(StatusCode::SERVICE_UNAVAILABLE, CUT_OFF)
-    } else if why == Fault::NOT_PUBLISHED || why == Fault::NO_MEDIA {
+    } else if why == Fault::NO_MEDIA {
+        let text = "the stream is published, but nothing can be played yet: try again";
+        refuse(StatusCode::SERVICE_UNAVAILABLE, text)
+    } else if why == Fault::NOT_PUBLISHED {
         refuse(StatusCode::NOT_FOUND, "the stream is not published")
     } else {
         refuse(StatusCode::NOT_FOUND, &why.text)

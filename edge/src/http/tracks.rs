@@ -45,7 +45,7 @@ pub(super) async fn serve(
         guest.report(&response, FILE, || None);
         return response;
     };
-    let reader = match readers.watch(&guest.grant) {
+    let mut reader = match readers.watch(&guest.grant) {
         Ok(reader) => reader,
         Err(why) => {
             let response = short(why);
@@ -54,7 +54,7 @@ pub(super) async fn serve(
         }
     };
     let mut list = TrackList::default();
-    let read = tokio::time::timeout(TIMEOUT, read(reader, &mut list));
+    let read = tokio::time::timeout(TIMEOUT, read(&mut reader, &mut list));
     if let Err(refusal) = guest.unless_ended(read).await {
         return sender.deny("play", &refusal);
     }
@@ -86,7 +86,7 @@ pub(super) async fn serve(
 }
 
 /// Reads frames until the tracks are known.
-async fn read(mut reader: Reader, list: &mut TrackList) {
+async fn read(reader: &mut Reader, list: &mut TrackList) {
     let mut began = None;
     loop {
         let Next::Frame { frame, time } = reader.next().await else {

@@ -98,6 +98,18 @@ pub enum Event<T: Traces> {
     },
 }
 
+impl<T: Traces> Event<T> {
+    /// Whether the stream has a publisher after this event; `None` if the event does not tell.
+    #[must_use]
+    pub const fn has_publisher(&self) -> Option<bool> {
+        match self {
+            Self::Published | Self::Media { .. } => Some(true),
+            Self::Concluded | Self::Unpublished => Some(false),
+            Self::Attached { .. } | Self::Behind { .. } | Self::Traced { .. } => None,
+        }
+    }
+}
+
 /// One item that arrived on a subscription.
 #[derive(Clone, Debug)]
 pub enum Item {

@@ -235,6 +235,7 @@ fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session
         let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
         let early = [
             "status 404",
+            "nothing can be played yet",
             "reason 1404",
             "does not know the channel yet",
             "status 409",

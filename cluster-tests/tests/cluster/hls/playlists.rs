@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::judge::playlist::{self, Watch};
 use selvage_cluster_tests::lab::browser::Browser;
+use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish};
 use selvage_cluster_tests::lab::{
     Cadence, Cluster, PLAYER, Process, http, ports, tier, until, until_some,
@@ -261,6 +262,23 @@ fn players_may_use_http_2_over_tls() {
         said.starts_with("#EXTM3U") && said.ends_with("2 200"),
         "{said}"
     );
+}
+
+#[test]
+fn a_stream_without_frames_is_unavailable_only_while_it_has_a_publisher() {
+    let cluster = Cluster::start(1, 1);
+    let edge = cluster.edges[0].addr;
+    let mut publisher = NetStream::connect(edge);
+    publisher.raw.publish(publisher.stream, "a").unwrap();
+    let statuses = || {
+        let paths = ["a/index.m3u8", "a/live.m3u8", "a.flv", "a/tracks.json"];
+        let asked = paths.map(|it| std::thread::spawn(move || get(edge, &format!("/live/{it}"))));
+        asked.map(|it| it.join().unwrap().0)
+    };
+    assert_eq!(statuses(), [503; 4]);
+    publisher.say("closeStream", &[]);
+    publisher.until("Unpublish.Success");
+    assert_eq!(statuses(), [404; 4]);
 }
 
 #[test]

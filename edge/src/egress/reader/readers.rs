@@ -58,9 +58,13 @@ impl Readers {
         }
     }
 
-    /// Why nothing of a stream has arrived.
+    /// Why nothing of a stream has arrived. Call it before the reader is dropped.
     pub(crate) fn why_absent(&self, grant: &Grant<Play>) -> Fault {
-        self.streams.why_absent(grant.stream(), false)
+        let feed = lock(&self.feeds)
+            .get(grant.stream())
+            .and_then(Weak::upgrade);
+        let is_published = feed.is_some_and(|it| lock(&it.shared.state).has_publisher);
+        self.streams.why_absent(grant.stream(), is_published)
     }
 
     /// How many readers each stream has.
