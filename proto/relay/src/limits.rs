@@ -17,7 +17,7 @@ pub const REPLAY_BYTES: usize = 16 * 1024 * 1024;
 /// reach further back, or subscribers lack frames.
 pub const REPLAY_TIME_MS: u64 = 8_000;
 
-/// As [`REPLAY_TIME_MS`], for a publish that is recorded, at most: the next origin must get the whole piece of the recording
+/// As [`REPLAY_TIME_MS`], for a recorded publish in real time: the next origin must get the whole piece of the recording
 /// that the lost one was making. Pieces have 6 s, or one group of pictures if that is longer than 3 s.
 pub const RECORDED_TIME_MS: u64 = 22_000;
 

@@ -25,6 +25,7 @@
 mod cadence;
 mod feed;
 mod health;
+mod lead;
 mod liveness;
 mod local;
 mod pieces;

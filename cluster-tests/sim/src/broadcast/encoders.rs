@@ -107,7 +107,7 @@ impl World {
     /// An encoder sends a picture if its edge reads.
     pub(super) fn picture(&mut self, place: usize) -> Outcome {
         self.at(PICTURE, Event::Picture(place));
-        let now = self.instant();
+        let (now, micros) = (self.instant(), self.now.as_micros() as u64);
         let encoder = &mut self.encoders[place];
         let Some((edge, publication)) = encoder.at else {
             return Ok(());
@@ -131,16 +131,18 @@ impl World {
         };
         if number == 0 {
             let config = Bytes::from_static(&[0x17, 0, 0, 0, 0]);
-            client.publisher.push(frame(Class::Config, config), 0);
+            client.publisher.push(frame(Class::Config, config), micros);
         }
         let class = if number.is_multiple_of(GROUP) {
-            client.publisher.push(frame(Class::Cut, Bytes::new()), 0);
+            client
+                .publisher
+                .push(frame(Class::Cut, Bytes::new()), micros);
             Class::Key
         } else {
             Class::Delta
         };
         let payload = picture(publication, number, class);
-        client.publisher.push(frame(class, payload), 0);
+        client.publisher.push(frame(class, payload), micros);
         client.publisher.send(now);
         self.drain(edge)
     }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use media::{Backlog, Credit, Cursor, Demand, Marks, Read};
 use model::{Class, Epoch, Frame, MediaTime, Position, prefetch};
 
+use super::lead::Lead;
 use super::local::{Local, LocalStream};
 use super::pieces::Pieces;
 use super::uplink::{Grant, Outgoing, Uplink};
@@ -40,6 +41,7 @@ pub(super) struct Feed<U: Uplink> {
     local: Local,
     /// Those of its recording, if there is one.
     pieces: Option<Pieces>,
+    lead: Lead,
 }
 
 /// An epoch that the log has granted, and that no frame has yet.
@@ -82,6 +84,7 @@ impl<U: Uplink> Feed<U> {
             waiting: Waiting::new(coalesce),
             local: Local::default(),
             pieces: None,
+            lead: Lead::default(),
         }
     }
 
@@ -112,7 +115,9 @@ impl<U: Uplink> Feed<U> {
             let time_ms = pieces.note(&frame);
             // While no origin carries the publish, nobody makes pieces.
             let is_made = self.attached.is_some();
-            self.reach_back(if is_made { time_ms } else { RECORDED_TIME_MS });
+            let time_ms = if is_made { time_ms } else { RECORDED_TIME_MS };
+            let lead_ms = self.lead.note(&frame, now_micros / 1_000);
+            self.reach_back(time_ms.saturating_add(lead_ms));
         }
         let unsent = self.attached.as_ref().and_then(|_| self.cursor.next());
         self.replay.hold(unsent);

@@ -8,6 +8,7 @@ use super::*;
 use crate::limits::SOUND_WAIT;
 
 mod demand;
+mod lead;
 mod local;
 
 /// When a publisher without frames counts as stalled.

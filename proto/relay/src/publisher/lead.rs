@@ -1,0 +1,39 @@
+//! Measures how far a publisher's media has run ahead of the wall clock.
+//!
+//! The replay counts media time, but a failover takes wall time. So the replay of a recorded publish reaches back further by this lead.
+
+use std::collections::VecDeque;
+
+use model::{Frame, MediaTime};
+
+use crate::limits::RECORDED_TIME_MS;
+
+/// The least wall time between two marks, which bounds their number.
+const MARK_EVERY_MS: u64 = 1_000;
+
+#[derive(Debug, Default)]
+pub(super) struct Lead {
+    /// The wall time and the media time of segment boundaries that were read within [`RECORDED_TIME_MS`].
+    marks: VecDeque<(u64, MediaTime)>,
+    lead_ms: u64,
+}
+
+impl Lead {
+    /// Takes a frame that was read at `now_ms`. Returns the lead in milliseconds.
+    pub(super) fn note(&mut self, frame: &Frame, now_ms: u64) -> u64 {
+        if media::is_boundary(frame) {
+            let recent = now_ms.saturating_sub(RECORDED_TIME_MS)..=now_ms;
+            self.marks.retain(|(read_ms, _)| recent.contains(read_ms));
+            let leads = self.marks.iter().map(|(read_ms, time)| {
+                let media_ms = frame.time.0.saturating_sub(time.0);
+                media_ms.saturating_sub(now_ms - read_ms)
+            });
+            self.lead_ms = leads.max().unwrap_or(0);
+            let newest = self.marks.back();
+            if newest.is_none_or(|(read_ms, _)| now_ms - read_ms >= MARK_EVERY_MS) {
+                self.marks.push_back((now_ms, frame.time));
+            }
+        }
+        self.lead_ms
+    }
+}

@@ -1,0 +1,33 @@
+use super::*;
+
+/// Records two minutes without an origin. `read_ms` maps media time to wall time. Returns the seconds that the next origin gets.
+fn replayed_seconds(read_ms: fn(u64) -> u64) -> usize {
+    let (mut publisher, _, now) = accepted();
+    publisher.handle_recording();
+    publisher.handle_placement(ToPublisher::Detached { link: LinkId(1) }, now);
+    for time in (0..120_000).step_by(1_000) {
+        let boundary = Frame {
+            slot: Slot::MAJOR_CUT,
+            ..frame(Class::Cut, time)
+        };
+        for frame in [boundary, frame(Class::Key, time)] {
+            publisher.push(frame, 1_000 * read_ms(time));
+        }
+    }
+    let next = Link::new(2);
+    publisher.handle_grant(next.clone(), grant(1, 0, 1 << 20), now);
+    next.take().len() / 2
+}
+
+#[test]
+fn the_replay_of_a_recorded_publish_covers_22_s_of_wall_time() {
+    assert_eq!(replayed_seconds(|time| time), 23);
+    assert_eq!(replayed_seconds(|time| time / 2), 44);
+    assert_eq!(replayed_seconds(|time| time / 20), 120);
+}
+
+#[test]
+fn an_old_burst_or_a_wall_clock_that_is_set_back_keeps_no_more() {
+    assert_eq!(replayed_seconds(|time| time.max(60_000)), 23);
+    assert_eq!(replayed_seconds(|time| time % 110_000), 23);
+}
