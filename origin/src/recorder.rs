@@ -18,6 +18,7 @@ mod copying;
 mod elsewhere;
 mod files;
 mod folder;
+mod gaps;
 mod notices;
 mod orders;
 mod progress;
@@ -45,7 +46,7 @@ use media::Cursor;
 use model::{Epoch, RecordMode, StreamKey};
 use node::problems::{LastError, Problems};
 use problems::{Code, Inspection};
-use recording::{Finished, Piece, Session};
+use recording::{Finished, Gaps, Piece, Session};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -104,7 +105,7 @@ pub(crate) struct Recorder {
     /// Writes files for people.
     files: Arc<Mutex<Option<JoinHandle<()>>>>,
     repair: Repair,
-    /// The repair, and the follower of commands.
+    /// The repair, the follower of commands, and the check for gaps.
     tasks: Arc<Mutex<JoinSet<()>>>,
     /// These end when they have copied and noted the last segment.
     finishing: Arc<Mutex<Vec<tokio::task::JoinHandle<()>>>>,
@@ -141,6 +142,7 @@ struct Shared {
     is_over: AtomicBool,
     reader: Mutex<Option<Thread>>,
     outcomes: Outcomes,
+    gaps: Mutex<Gaps>,
 }
 
 /// A stream that is recorded.
@@ -240,6 +242,7 @@ impl Recorder {
             is_over: AtomicBool::new(false),
             reader: Mutex::default(),
             outcomes: Outcomes::new(problems.clone()),
+            gaps: Mutex::default(),
         });
         let (files, writer_of_files) = Files::start(
             rules,
@@ -281,10 +284,17 @@ impl Recorder {
             tasks: Arc::default(),
             finishing: Arc::new(Mutex::new(vec![copier, noting])),
         };
-        let follow = this.clone().follow_orders(hub.clone(), raft.clone());
-        lock(&this.tasks).spawn(node::task::boxed(follow));
-        this.repair.run(&mut lock(&this.tasks));
+        this.start_tasks(hub, raft);
         Ok(this)
+    }
+
+    fn start_tasks(&self, hub: &Arc<Hub>, raft: &RaftHandle) {
+        let follow = self.clone().follow_orders(hub.clone(), raft.clone());
+        let check = self.shared.clone().check_gaps(Elsewhere::new(raft.clone()));
+        let mut tasks = lock(&self.tasks);
+        tasks.spawn(node::task::boxed(follow));
+        tasks.spawn(node::task::boxed(check));
+        self.repair.run(&mut tasks);
     }
 
     /// Compares the progress of recordings and of their copies with the clock.
@@ -293,6 +303,7 @@ impl Recorder {
         shared
             .outcomes
             .inspect(|key| hub.publication(key).is_some(), inspection);
+        shared.inspect_gaps(inspection);
         self.repair.inspect(inspection);
         let mut registry = lock(&shared.registry);
         let reads = lock(&shared.ready).reads.clone();

@@ -8,6 +8,7 @@ use model::{Epoch, StreamKey};
 use node::problems::Problems;
 use problems::recording::Progress;
 use problems::{Code, Happening, Inspection, Subject, Tracing};
+use recording::Piece;
 
 use super::lock;
 
@@ -16,8 +17,8 @@ pub(super) struct Outcomes {
     problems: Problems,
     /// Streams that should be recorded and have no subscription, with the code and the cause.
     unrecorded: Mutex<BTreeMap<StreamKey, (Code, String)>>,
-    /// The publishes with the event `recording.began`, and when their last segment was stored.
-    begun: Mutex<BTreeMap<(StreamKey, Epoch), Instant>>,
+    /// The publishes with the event `recording.began`, each with the time at which its last segment was stored, and the frame after that segment.
+    begun: Mutex<BTreeMap<(StreamKey, Epoch), (Instant, u64)>>,
 }
 
 /// A publish without a segment for this long has moved to another origin, which records its end.
@@ -51,17 +52,19 @@ impl Outcomes {
         lock(&self.unrecorded).remove(key);
     }
 
-    /// A segment is on the disk. The first one of a publish begins its recording.
-    pub(super) fn stored(&self, key: &StreamKey, epoch: Epoch) {
-        let mut begun = lock(&self.begun);
-        if begun.insert((key.clone(), epoch), Instant::now()).is_none() {
-            begun.retain(|_, at| at.elapsed() < MOVED_AFTER);
+    /// A segment is on the disk. The first one of a publish begins its recording. Returns the frame after the previous segment.
+    pub(super) fn stored(&self, key: &StreamKey, piece: &Piece) -> Option<u64> {
+        let (mut begun, epoch) = (lock(&self.begun), piece.epoch);
+        let previous = begun.insert((key.clone(), epoch), (Instant::now(), piece.next));
+        if previous.is_none() {
+            begun.retain(|_, (at, _)| at.elapsed() < MOVED_AFTER);
             let (stream, epoch) = (key.path(), epoch.0);
             self.problems.record(
                 &Happening::RecordingBegan { stream, epoch },
                 Tracing::default(),
             );
         }
+        previous.map(|(_, next)| next)
     }
 
     /// All segments of a publish are written.

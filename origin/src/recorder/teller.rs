@@ -1,6 +1,7 @@
 //! Passes on what the storing thread has done: to publishers, other origins, the object store and the catalog.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use fabric::v1::recorded::State;
 use model::{Epoch, StreamKey};
@@ -13,7 +14,7 @@ use super::files::{Files, News};
 use super::notices::Event;
 use super::storing::{Ending, Told};
 use super::traces::SegmentTrace;
-use super::{Remote, Repair, Shared};
+use super::{Remote, Repair, Shared, lock};
 use crate::hub::Hub;
 use crate::stream::OnLink;
 
@@ -36,7 +37,9 @@ impl Told for Teller {
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace) {
         self.hub.counters().recorded_bytes.add(finished.piece.bytes);
         let piece = finished.piece;
-        self.shared.outcomes.stored(key, piece.epoch);
+        let until = self.shared.outcomes.stored(key, &piece);
+        let command_ms = || self.shared.orders.newest(key).map(|it| it.at_ms);
+        lock(&self.shared.gaps).note_stored((key, piece), until, command_ms, Instant::now());
         self.files.push(key, || News::Stored(key.clone(), piece));
         self.copying.push(key, finished, trace);
         if self

@@ -95,6 +95,7 @@ codes! {
     NotRecorded "not_recorded" Critical "Check the recording folder of the origin. Recording continues by itself.",
     RecordingStalled "recording_stalled" Critical "Check the disk of the origin, or use a faster one.",
     RecordingTruncated "recording_truncated" Critical "Start the origins or repair their disks, and do not restart this edge while it keeps the frames.",
+    RecordingGap "recording_gap" Warning "Start origins that are down. Otherwise the frames are lost; the problems just before this one name the cause.",
     RecordingOff "recording_off" Warning "Run selvage record start for this stream if it should be recorded.",
     FileFailed "file_failed" Warning "Check record.files.folder, and get the missing file with selvage record export.",
     UploadFailed "upload_failed" Warning "Check the object store and its credentials. Segments wait on the origin's disk.",

@@ -34,6 +34,7 @@ pub mod film;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
+mod gaps;
 mod import;
 pub mod limits;
 pub mod manifest;
@@ -61,6 +62,7 @@ pub use content::{Content, Damage};
 pub use continuation::Session;
 pub use ends::Ends;
 pub use export::{Body, EntityTag, Export, Exporter, File, Format, Plan, Reel, Version};
+pub use gaps::Gaps;
 pub use import::{ImportQueue, Imported, Importer};
 pub use names::{Named, name, read_name};
 pub use piece::{NotAPiece, Piece};

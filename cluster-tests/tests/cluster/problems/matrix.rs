@@ -51,6 +51,7 @@ rows! {
     a_transcode_lacks_permission_ends_stalls_or_is_slow: jobs::transcodes,
     a_recorder_is_turned_off_or_cannot_write: storage::recorder,
     no_origin_can_store_the_end_of_a_recording: storage::tail,
+    an_outage_outlasts_what_the_edge_keeps_for_a_recording: storage::gap,
     the_repair_finds_no_origin_that_takes_copies: storage::repair,
     the_data_folder_vanishes: storage::data,
     the_only_origin_cannot_write_its_log: storage::log,

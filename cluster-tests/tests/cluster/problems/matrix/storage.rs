@@ -4,7 +4,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use selvage_cluster_tests::lab::camera::Camera;
-use selvage_cluster_tests::lab::{SOON, origins, until, until_ok};
+use selvage_cluster_tests::lab::feed::{tags, video_frames};
+use selvage_cluster_tests::lab::fixture::encoded;
+use selvage_cluster_tests::lab::netstream::NetStream;
+use selvage_cluster_tests::lab::raw::Message;
+use selvage_cluster_tests::lab::{SOON, http, origins, until, until_ok};
 
 use crate::jobs::stage::index;
 use crate::problems::scene::{Scene, Timeouts};
@@ -126,6 +130,52 @@ pub(super) fn tail(timeouts: Timeouts) {
     );
     drop(blocked);
     scene.all_end();
+}
+
+/// Two publishers send two minutes at once, most of it while the origin is down. Only one has more frames than the edge keeps.
+pub(super) fn gap(timeouts: Timeouts) {
+    let plan = Plan {
+        origin_keys: "problems.remember = '15s'\n".into(),
+        ..Plan::of(1, 1)
+    };
+    let mut scene = Scene::start(timeouts, plan);
+    let edge = scene.site.public(0);
+    let send = |NetStream { raw, stream }: &mut NetStream, tags: &[Message]| {
+        for tag in tags {
+            raw.send(tag.kind, *stream, tag.time, &tag.body).unwrap();
+        }
+    };
+    let publishers = [("rec-whole", 5), ("rec-gap", 100)].map(|(name, rate)| {
+        let input = format!("-f lavfi -i color=gray:s=32x32:r={rate}:d=120");
+        let x264 = format!("-c:v libx264 -preset ultrafast -g {}", 2 * rate);
+        let file = encoded(&format!("gray-{rate}-fps"), &format!("{input} {x264}"));
+        let mut early = tags(&fs::read(file).unwrap());
+        let late = early.split_off(20 * rate);
+        let mut publisher = NetStream::connect(edge);
+        publisher.raw.publish(publisher.stream, name).unwrap();
+        send(&mut publisher, &early);
+        scene.api.until(&format!("/recordings/live/{name}"), |it| {
+            it["seconds"].as_u64() >= Some(12)
+        });
+        (publisher, late)
+    });
+    let origin = &mut scene.site.cluster.origins[0];
+    origin.process.kill();
+    for (mut publisher, late) in publishers {
+        send(&mut publisher, &late);
+        publisher.say("closeStream", &[]);
+        publisher.until("Unpublish.Success");
+    }
+    origin.start_again();
+    scene.fail();
+    scene.begins("recording_gap recording live/rec-gap", "lacks");
+    until("the other recording has all frames", SOON, || {
+        let file = http::get_bytes(edge, "/recordings/live/rec-whole.flv");
+        file.is_ok_and(|it| video_frames(&it).len() == 600)
+    });
+    scene.all_end();
+    let log = scene.site.cluster.origins[0].process.stderr();
+    assert!(!log.contains("subject=\"recording live/rec-whole"), "{log}");
 }
 
 pub(super) fn data(timeouts: Timeouts) {
