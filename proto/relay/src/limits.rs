@@ -72,8 +72,8 @@ pub const IN_TRANSIT: Duration = Duration::from_millis(100);
 /// the pending ones decide for any further one.
 pub const CHALLENGES_MAX: usize = 16;
 
-/// Milliseconds of media for which a publish waits for a segment boundary to begin its new epoch at.
-/// Default encoders send a key frame every 10 s; streams with intra-refresh never do.
+/// Milliseconds of media for which a publish waits for a key frame to begin its new epoch at, and then again for any segment.
+/// Default encoders send a key frame every 10 s; streams with intra-refresh never do. A segment has at most 10.5 s.
 pub const BOUNDARY_WAIT_MS: u64 = 12_000;
 
 /// A publisher that is overdue for this long gives the name to a source that is ready. TCP repairs two losses of one packet

@@ -400,8 +400,11 @@ impl<U: Uplink> Feed<U> {
     /// Whether a new epoch waits, and may begin with this frame.
     pub(super) fn is_boundary(&self, frame: &Frame) -> bool {
         self.successor.as_ref().is_some_and(|successor| {
-            // Viewers join a new epoch at a key frame.
-            media::is_boundary(frame) || frame.time.0.abs_diff(successor.since.0) > BOUNDARY_WAIT_MS
+            let waited_ms = frame.time.0.abs_diff(successor.since.0);
+            // Viewers join a new epoch at a key frame. The recorder needs at least the start of a segment, and drops the frames before it.
+            media::is_boundary(frame)
+                || frame.is_boundary() && waited_ms > BOUNDARY_WAIT_MS
+                || waited_ms > 2 * BOUNDARY_WAIT_MS
         })
     }
 

@@ -218,6 +218,25 @@ fn a_new_epoch_begins_at_the_first_segment_boundary_after_the_earlier_one_is_sen
 }
 
 #[test]
+fn without_key_frames_a_new_epoch_begins_with_a_segment_or_after_24_s() {
+    let minor = |time| Frame {
+        slot: Slot::MINOR_CUT,
+        ..frame(Class::Cut, time)
+    };
+    for first in [minor(20_000), frame(Class::Delta, 25_000)] {
+        let (mut publisher, now) = regranted();
+        let completing = Grant {
+            completes: Some(Epoch(1)),
+            ..grant(7, 0, 1000)
+        };
+        publisher.handle_grant(Link::new(2), completing, now);
+        let frames = [minor(10_000), frame(Class::Delta, 19_000), first];
+        let epochs = frames.map(|it| publisher.push(it, 0).unwrap().epoch.0);
+        assert_eq!(epochs, [1, 1, 7]);
+    }
+}
+
+#[test]
 fn an_epoch_is_completed_again_if_the_link_breaks_before_the_new_one_is_granted() {
     let (mut publisher, now) = regranted();
     let completing = Grant {
