@@ -12,8 +12,8 @@ use crate::piece::Piece;
 /// The wait before the first check: the previous origin may still be writing. Each further wait is twice as long.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
 
-/// A segment that begins within this many frames counts as the first of its publish. Configurations precede that segment.
-const FIRST_FRAMES: u64 = 32;
+/// Metadata and two sequence headers usually precede the first segment. A stored and a lost segment would have more frames than that.
+const FIRST_FRAMES: u64 = 3;
 
 /// Shorter gaps are not reported, because the writer itself leaves out segments that have no media.
 const GAP_MS_MIN: u64 = 500;
@@ -112,12 +112,13 @@ mod tests {
 
     const REMEMBER: Duration = Duration::from_secs(300);
 
+    /// A segment of a slide show: a stamp and one frame.
     fn piece(number: u64) -> Piece {
         Piece {
             wall_ms: 1_000_000 + 6_000 * number,
             epoch: Epoch(7),
-            first: 3 + 100 * number,
-            next: 103 + 100 * number,
+            first: 1 + 2 * number,
+            next: 3 + 2 * number,
             time: MediaTime(6_000 * number),
             duration_ms: 6_000,
             discontinuity: 0,
@@ -147,7 +148,7 @@ mod tests {
 
     #[test]
     fn an_undisturbed_recording_is_never_listed() {
-        for (number, until) in [(0, None), (1, Some(103)), (1, Some(150))] {
+        for (number, until) in [(0, None), (4, Some(9)), (4, Some(10))] {
             let (gaps, now) = stored(number, until, None);
             assert_eq!(gaps.due(now), []);
         }
@@ -170,7 +171,7 @@ mod tests {
     #[test]
     fn a_gap_ends_when_its_segments_appear_or_when_it_is_old() {
         for (listed, after) in [(&[0, 1, 2][..], 6 * FIRST_WAIT), (&[0, 2], REMEMBER)] {
-            let (mut gaps, now) = stored(2, Some(103), None);
+            let (mut gaps, now) = stored(2, Some(3), None);
             assert_eq!(check(&mut gaps, &[], now), 0);
             assert_eq!(check(&mut gaps, &[0, 2], now + 2 * FIRST_WAIT), 6_000);
             assert_eq!(check(&mut gaps, listed, now + after), 0);
