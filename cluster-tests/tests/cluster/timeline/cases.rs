@@ -196,6 +196,10 @@ impl Stage {
 
     /// Records `live/*`, and has each case as `vod/NAME`.
     pub(super) fn start(cases: &[Case], edge_settings: &str) -> Self {
+        Self::start_with(cases, "", edge_settings)
+    }
+
+    pub(super) fn start_with(cases: &[Case], origin_settings: &str, edge_settings: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let write = |name: &str, content: &[u8]| -> PathBuf {
             std::fs::write(folder.path().join(name), content).unwrap();
@@ -205,7 +209,7 @@ impl Stage {
             write(&format!("{name}.flv"), &encoder.file());
         }
         let origin = format!(
-            "vod.folder = {:?}\nrecord.streams = ['live/*']",
+            "vod.folder = {:?}\nrecord.streams = ['live/*']\n{origin_settings}",
             folder.path()
         );
         let origin = write("origin.toml", origin.as_bytes());

@@ -186,7 +186,8 @@ fn every_case_has_its_segments_in_a_rendition_and_its_frames_in_a_push() {
         with_ffmpeg(),
         destination.edge
     );
-    let stage = Stage::start(&[], &(rules + &admin));
+    // A rendition gets its first viewer at its end. An origin with many streams would have only the last segment left to compare.
+    let stage = Stage::start_with(&[], "limits.many_streams = 1000", &(rules + &admin));
     let judge = |case: &Case| {
         judge(&stage, &api, &destination, case)
             .err()
