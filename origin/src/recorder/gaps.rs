@@ -10,7 +10,7 @@ use super::{Elsewhere, Shared, lock};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// Recordings that are listed at a time.
+/// The check lists the segments of at most this many recordings concurrently.
 const LISTINGS: usize = 8;
 
 impl Shared {

@@ -6,7 +6,7 @@ use crate::code::Code;
 use crate::event::{Cursor, End, Event, Happening, OnAir, SOURCES_MAX, Tracing};
 use crate::problem::{Problem, Subject};
 
-/// Events that a node keeps in memory, about 3 MB.
+/// Events that a node keeps in memory.
 pub const EVENTS_MAX: usize = 10_000;
 
 /// The events after a cursor.
@@ -37,7 +37,7 @@ pub(crate) struct Journal {
     pub(crate) problems: BTreeMap<(String, Subject, String), (Problem, Opened)>,
 }
 
-/// An event as JSON, which takes a quarter of the memory of an [`Event`].
+/// An event as JSON, which takes less memory than a parsed [`Event`].
 #[derive(Debug)]
 struct Encoded {
     source: u32,

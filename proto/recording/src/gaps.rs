@@ -71,7 +71,7 @@ impl Gaps {
         suspect.first_checked.get_or_insert(now);
         suspect.wait *= 2;
         suspect.due = now + suspect.wait;
-        // An empty list proves nothing: no origin may have answered.
+        // The list is also empty if all requests to origins have failed, so an empty list decides nothing.
         if !listed.is_empty() {
             match missing_ms(&id.1, listed, suspect.command_ms) {
                 Some(missing_ms) => suspect.missing_ms = missing_ms,
