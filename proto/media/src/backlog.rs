@@ -22,6 +22,8 @@ pub struct Backlog {
     epoch: Epoch,
     /// Contiguous frames of `epoch`, oldest first.
     ring: VecDeque<Entry>,
+    /// The number and [`Entry::at_ms`] of the oldest frame. Every push and read needs them, and would miss the cache in `ring`.
+    oldest: Option<(u64, u64)>,
     /// The cost of `ring`, see [`Limits::bytes`].
     bytes: usize,
     payloads: Payloads,
@@ -106,6 +108,7 @@ impl Backlog {
             limits,
             epoch: Epoch(0),
             ring: VecDeque::new(),
+            oldest: None,
             bytes: 0,
             payloads: Payloads::own(),
             clock: Clock::default(),
@@ -133,6 +136,7 @@ impl Backlog {
             limits: self.limits,
             epoch: self.epoch,
             ring: self.ring.clone(),
+            oldest: self.oldest,
             bytes: self.bytes,
             payloads: Payloads::Shared,
             clock: self.clock,
@@ -288,7 +292,8 @@ impl Backlog {
     /// The position of the oldest frame.
     #[must_use]
     pub fn tail(&self) -> Option<Position> {
-        self.ring.front().map(|entry| entry.item.at)
+        let epoch = self.epoch;
+        self.oldest.map(|(seq, _)| Position { epoch, seq })
     }
 
     /// The newest frame, with its payload in this backlog's memory.
@@ -384,11 +389,10 @@ impl Backlog {
 
     /// [Prefetches](prefetch) the heap memory that the next video frame and its audio touch.
     pub fn prefetch(&self) {
-        if let (Some(oldest), Some(newest)) = (self.ring.front(), self.ring.back()) {
+        if let Some(newest) = self.ring.back() {
             prefetch::array(std::ptr::from_ref(newest), 4);
-            prefetch::value(oldest);
         }
-        if let Payloads::Own(room) = &self.payloads {
+        if let Payloads::Own(room, _) = &self.payloads {
             prefetch::array(room.as_ptr(), room.capacity().min(1024));
         }
     }
@@ -397,7 +401,7 @@ impl Backlog {
         if at.epoch != self.epoch {
             return None;
         }
-        let index = at.seq.checked_sub(self.ring.front()?.item.at.seq)?;
+        let index = at.seq.checked_sub(self.oldest?.0)?;
         self.ring.get(usize::try_from(index).ok()?)
     }
 
@@ -433,6 +437,7 @@ impl Backlog {
 
     fn forget_frames(&mut self) {
         self.ring.clear();
+        self.oldest = None;
         self.bytes = 0;
         self.clock = Clock::default();
         self.video = Video::default();
@@ -462,6 +467,7 @@ impl Backlog {
         if self.ring.len() == self.ring.capacity() {
             self.ring.reserve_exact(self.ring.len() / 8 + 8);
         }
+        self.oldest.get_or_insert((item.at.seq, at_ms));
         self.ring.push_back(Entry { item, at_ms });
         self.concluded = false;
         self.evict();
@@ -474,6 +480,7 @@ impl Backlog {
             let Some(old) = self.ring.pop_front() else {
                 return;
             };
+            self.oldest = self.ring.front().map(|it| (it.item.at.seq, it.at_ms));
             self.bytes -= cost(&old.item.frame);
             self.video.forget(&old.item);
             self.base.note(&old.item.frame, &self.limits);
@@ -491,15 +498,16 @@ impl Backlog {
 
     /// Whether the oldest frame is older than it must be kept, and not needed for joins.
     fn is_stale(&self) -> bool {
-        let Some(front) = self.ring.front() else {
+        let (Some(tail), Some((_, tail_ms))) = (self.tail(), self.oldest) else {
             return false;
         };
         let now = self.clock.now();
-        let needed = self.video.pinned.is_some_and(|(seq, at_ms)| {
-            seq <= front.item.at.seq && now - at_ms <= self.limits.join_ms
-        });
-        let is_held = self.held.is_some_and(|held| held <= front.item.at);
-        let is_old = now - front.at_ms > self.limits.time_ms || Some(front.item.at) < self.released;
+        let needed = self
+            .video
+            .pinned
+            .is_some_and(|(seq, at_ms)| seq <= tail.seq && now - at_ms <= self.limits.join_ms);
+        let is_held = self.held.is_some_and(|held| held <= tail);
+        let is_old = now - tail_ms > self.limits.time_ms || Some(tail) < self.released;
         is_old && !needed && !is_held
     }
 }

@@ -86,6 +86,7 @@
 //! [`Backlog::share`] makes a second backlog with the same payloads.
 
 mod backlog;
+mod blocks;
 mod bookmarks;
 mod clock;
 mod config;

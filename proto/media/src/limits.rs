@@ -95,6 +95,9 @@ pub const BLOCK: usize = 8 * 1024;
 /// memory of its own then, so that little of a block remains unused.
 pub const BLOCK_REST: usize = BLOCK / 16;
 
+/// How many of a stream's newest blocks are reused: a GOP of 2 s at 750 kbit/s. Older blocks are freed with their last payload.
+pub const REUSED_BLOCKS_MAX: usize = 24;
+
 // A full set of configurations leaves room for media.
 const _: () = assert!(Limits::DEFAULT.config_bytes * 4 <= Limits::DEFAULT.bytes);
 // The bookkeeping of a full ring fits as well.

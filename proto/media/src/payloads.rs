@@ -2,7 +2,8 @@
 
 use bytes::{Bytes, BytesMut};
 
-use crate::limits::{BLOCK, BLOCK_REST};
+use crate::blocks::Blocks;
+use crate::limits::BLOCK_REST;
 
 /// The memory of a backlog's payloads.
 ///
@@ -10,8 +11,8 @@ use crate::limits::{BLOCK, BLOCK_REST};
 /// whole buffer: often twenty times its size, with frames of other streams.
 #[derive(Debug)]
 pub(crate) enum Payloads {
-    /// Payloads are copied: small ones into blocks, of which this is the rest of the newest.
-    Own(BytesMut),
+    /// Payloads are copied: small ones into blocks. The first field is the rest of the newest block.
+    Own(BytesMut, Blocks),
     /// Payloads are in another backlog's memory already.
     Shared,
 }
@@ -19,12 +20,12 @@ pub(crate) enum Payloads {
 impl Payloads {
     /// Memory of its own, allocated with the first payload.
     pub(crate) fn own() -> Self {
-        Self::Own(BytesMut::new())
+        Self::Own(BytesMut::new(), Blocks::default())
     }
 
     /// The payload in this memory.
     pub(crate) fn keep(&mut self, payload: Bytes) -> Bytes {
-        let Self::Own(room) = self else {
+        let Self::Own(room, blocks) = self else {
             return payload;
         };
         if payload.is_empty() {
@@ -34,16 +35,16 @@ impl Payloads {
             if payload.len() > BLOCK_REST {
                 return Bytes::copy_from_slice(&payload);
             }
-            *room = BytesMut::with_capacity(BLOCK);
+            *room = blocks.take();
         }
         room.extend_from_slice(&payload);
         room.split().freeze()
     }
 
-    /// Releases the rest of the newest block, because no payload is expected for now.
+    /// Releases all memory without payloads, because no payload is expected for now.
     pub(crate) fn rest(&mut self) {
-        if let Self::Own(room) = self {
-            *room = BytesMut::new();
+        if let Self::Own(..) = self {
+            *self = Self::own();
         }
     }
 }
@@ -51,6 +52,7 @@ impl Payloads {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::limits::BLOCK;
 
     #[test]
     fn small_payloads_share_blocks_and_none_keeps_the_read_buffer() {
@@ -79,7 +81,7 @@ mod tests {
         let (mut inside, mut room) = (0, 0);
         for len in (0..10_000).map(|index| 90 + index * 7919 % 1_800) {
             let payload = payloads.keep(read.slice(..len));
-            let Payloads::Own(block) = &payloads else {
+            let Payloads::Own(block, _) = &payloads else {
                 unreachable!("it owns")
             };
             blocks += usize::from(block.capacity() > room);

@@ -223,6 +223,12 @@ impl Backlog {
 }
 
 impl Cursor {
+    /// Whether the reader follows the stream and has read its newest frame. A read would then change nothing.
+    #[must_use]
+    pub fn is_caught_up(&self, backlog: &Backlog) -> bool {
+        matches!(self.state, State::Following { next } if backlog.will_have(next))
+    }
+
     /// How many frames of the backlog the reader has not read. All, if it has no place yet or lost it.
     #[must_use]
     pub fn lag_frames(&self, backlog: &Backlog) -> u64 {
