@@ -140,9 +140,7 @@ fn main() -> ExitCode {
         Ok(arguments) => arguments,
         Err(error) => return usage(&error),
     };
-    if let Command::Serve(_) = arguments.command {
-        allocator::return_pages();
-    } else if let Command::Origin(_) | Command::Edge(_) = arguments.command {
+    if let Command::Serve(_) | Command::Origin(_) | Command::Edge(_) = arguments.command {
         allocator::return_pages_if_small();
     }
     match arguments.command {
