@@ -175,6 +175,7 @@ async fn start(
         .map_err(io::Error::other)?;
     write("cert.pem", &made.cert.pem())?;
     write("key.pem", &made.signing_key.serialize_pem())?;
+    let log = std::fs::File::create(folder.join("log"))?;
     let spawn = |program: &Path, words: &str| {
         let mut command = Command::new(program);
         command
@@ -184,7 +185,7 @@ async fn start(
         command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
+            .stderr(log.try_clone()?)
             .spawn()
     };
     let program = this_program().map_err(|why| io::Error::other(why.to_string()))?;
@@ -228,7 +229,12 @@ async fn start(
             sleep(Duration::from_millis(50)).await;
         }
     };
-    timeout(PATIENCE, listens).await?;
+    if timeout(PATIENCE, listens).await.is_err() {
+        let log = std::fs::read_to_string(folder.join("log"))?;
+        return Err(io::Error::other(format!(
+            "the server does not listen. Its log:\n{log}"
+        )));
+    }
     Ok((servers, rtmp, http))
 }
 
