@@ -82,7 +82,7 @@ pub struct Stream {
     incarnations: VecDeque<Incarnation>,
     /// The serial number of `incarnations[0]`.
     first: u64,
-    subscribers: BTreeMap<SubscriberId, Subscriber>,
+    subscribers: BTreeMap<SubscriberId, Box<Subscriber>>,
     /// Frames and bytes that arrived.
     taken: (u64, u64),
     ending: Ending,
@@ -98,7 +98,7 @@ impl Stream {
             usual_ms: limits.time_ms,
             holder: None,
             epoch: Epoch(0),
-            incarnations: VecDeque::new(),
+            incarnations: VecDeque::with_capacity(1),
             first: 0,
             subscribers: BTreeMap::new(),
             taken: (0, 0),
@@ -245,6 +245,10 @@ impl Stream {
             into.add(last);
             into.add(last.tracks.tracks());
             into.add_first(&self.subscribers);
+            self.subscribers
+                .values()
+                .next()
+                .inspect(|it| into.add(&***it));
         });
         last.prefetch();
     }
@@ -340,7 +344,7 @@ impl Stream {
                 .filter(|_| request.resume.is_none())
                 .and_then(|live| live.backlog.head()),
         };
-        if self.subscribers.insert(by, subscriber).is_some() {
+        if self.subscribers.insert(by, Box::new(subscriber)).is_some() {
             tracing::error!("an output has used the number of a subscription twice");
         }
         self.keep_past();
@@ -537,7 +541,7 @@ impl Stream {
         let needed = self
             .subscribers
             .values()
-            .map(Subscriber::serial)
+            .map(|it| it.serial())
             .min()
             .unwrap_or(behind);
         while self.first < needed

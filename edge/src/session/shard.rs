@@ -346,9 +346,11 @@ impl Shard {
     // ----- clients
 
     fn accept_socket(self: &Rc<Self>, accepted: Accepted) {
-        let shard = self.clone();
+        let (shard, context, has_ice) = (self.clone(), self.context.clone(), self.webrtc.is_some());
+        // Without the box, the task would keep the memory of a TLS handshake for the connection's whole life.
+        let opening = Box::pin(async move { Client::open(&context, accepted, has_ice).await });
         node::task::spawn_local(async move {
-            match Client::open(&shard.context, accepted, shard.webrtc.is_some()).await {
+            match opening.await {
                 Ok(Newcomer::Ice(socket, peer, _admitted)) => {
                     if let Some(shared) = &shard.webrtc
                         && let Err(error) = ice::tcp::serve(shared.ice(), socket, peer).await

@@ -42,7 +42,8 @@ impl Stream {
                 (true | false, _) => None,
             };
             let boundary = last.backlog.boundary().map(|it| it.seq);
-            let needed = (self.subscribers.values().map(lacking)).fold(boundary, Option::min);
+            let needed =
+                (self.subscribers.values().map(|it| lacking(it))).fold(boundary, Option::min);
             last.needed_from = last.needed_from.max(needed.unwrap_or(0));
         }
         let seq = last.needed_from;

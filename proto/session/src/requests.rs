@@ -67,6 +67,10 @@ impl Requests {
         if let Some(Pending::Call(..)) = self.open.remove(&id) {
             self.calls -= 1;
         }
+        if self.open.is_empty() {
+            // An emptied map keeps its node, and most sessions make no further request.
+            self.open = BTreeMap::new();
+        }
     }
 }
 

@@ -75,7 +75,7 @@ pub(super) struct Figures {
     /// `readAccess` and `writeAccess`, if there is a script.
     access: Option<(String, String)>,
     /// What it has requested last on each message stream.
-    streams: BTreeMap<StreamId, (StreamKey, SystemTime)>,
+    streams: BTreeMap<StreamId, (Box<StreamKey>, SystemTime)>,
 }
 
 impl Figures {
@@ -233,7 +233,7 @@ impl State {
         self.figures
             .streams
             .retain(|stream, _| streams.contains_key(stream));
-        let began = (key.clone(), SystemTime::now());
+        let began = (Box::new(key.clone()), SystemTime::now());
         self.figures.streams.insert(stream, began);
     }
 
