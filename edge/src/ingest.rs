@@ -71,7 +71,7 @@ pub(crate) struct Options {
     pub(crate) epoch: Option<Arc<AtomicU64>>,
 }
 
-/// One publish, from its request to its end.
+/// One publish, from its request to its end. Each read prefetches the whole struct, so large fields that few frames use are boxed.
 pub(crate) struct Ingest {
     id: PublicationId,
     grant: Grant<Publish>,
@@ -81,7 +81,7 @@ pub(crate) struct Ingest {
     is_requested: bool,
     /// What origins have said about the recording, and the source does not know yet.
     recorded: VecDeque<Recorded>,
-    sampler: Sampler,
+    sampler: Box<Sampler>,
     /// The time of the last frame.
     time: MediaTime,
     /// See [`Options::is_retimed`].
@@ -89,7 +89,7 @@ pub(crate) struct Ingest {
     /// Where HLS segments begin, unless the source says so.
     cutter: Option<Cutter>,
     /// The last segment boundary of the publish before.
-    last_cut: Option<Cut>,
+    last_cut: Option<Box<Cut>>,
     /// See [`Options::epoch`].
     reported_epoch: Option<Arc<AtomicU64>>,
     /// Set if the source may send only so much.
@@ -150,7 +150,7 @@ impl Ingest {
             publisher: Publisher::new(setup.publisher, now),
             is_requested: true,
             recorded: VecDeque::new(),
-            sampler: Sampler::new(setup.trace.clone(), id.0),
+            sampler: Box::new(Sampler::new(setup.trace.clone(), id.0)),
             time: MediaTime::default(),
             cutter: (!options.has_stamps).then(Cutter::default),
             line: options.is_retimed.then(Box::default),
@@ -440,7 +440,7 @@ impl Ingest {
 
     /// An origin carries the publish, and knows this segment boundary of the publish before.
     fn begin_epoch(&mut self, epoch: model::Epoch, last_cut: Option<Cut>) {
-        self.last_cut = last_cut;
+        self.last_cut = last_cut.map(Box::new);
         if let Some(reported) = &self.reported_epoch {
             reported.store(epoch.0, Ordering::Relaxed);
         }

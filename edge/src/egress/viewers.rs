@@ -289,7 +289,8 @@ impl Viewers {
             }
             false
         });
-        self.due.borrow_mut().append(&mut due);
+        due.append(&mut self.due.borrow_mut());
+        self.due.replace(due);
     }
 
     /// How many viewers each stream has.

@@ -233,7 +233,7 @@ async fn run(
             match event {
                 Event::Accepted => {
                     info!(%stream, epoch = %ingest.epoch(), "publishing");
-                    state.send_replace(State::Accepted(ingest.last_cut.map(Box::new)));
+                    state.send_replace(State::Accepted(ingest.last_cut.clone()));
                 }
                 Event::Refused(cause) => break 'publish (why_refused(cause).to_owned(), None),
                 Event::Ended(cause) => break 'publish (why_ended(cause).to_owned(), None),

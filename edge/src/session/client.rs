@@ -222,7 +222,7 @@ impl Client {
         let Poll::Ready(outcome) = state.poll_read(cx, &mut buffer, has_turn) else {
             return Poll::Pending;
         };
-        let read = *outcome.as_ref().unwrap_or(&0);
+        let (read, now) = (*outcome.as_ref().unwrap_or(&0), Instant::now());
         match outcome {
             Ok(0) => state.end(Ending::Broken("closed by the client".into())),
             Ok(read) => {
@@ -232,7 +232,6 @@ impl Client {
                     reads: 1,
                     ..Traffic::default()
                 });
-                let now = Instant::now();
                 state.handle_traffic(self, now);
                 state.stamp();
                 if let Err(error) = state.transport.parse(&mut buffer) {
@@ -243,7 +242,7 @@ impl Client {
         }
         drop(buffer);
         drop(state);
-        self.handle_messages();
+        self.handle_messages(now);
         let mut state = self.state.borrow_mut();
         if let Err(why) = state.count_held(&self.context.strangers, read) {
             state.expel(self, Fault::new("limit", why), Instant::now());
@@ -255,8 +254,7 @@ impl Client {
     }
 
     /// Passes the client's messages to its session, and acts on the results.
-    fn handle_messages(self: &Rc<Self>) {
-        let now = Instant::now();
+    fn handle_messages(self: &Rc<Self>, now: Instant) {
         let mut state = self.state.borrow_mut();
         while state.ending.is_none() {
             let Some(message) = state.transport.poll_message() else {
@@ -427,7 +425,7 @@ impl Client {
             FlowEvent::Message => {
                 state.handle_traffic(self, now);
                 drop(state);
-                self.handle_messages();
+                self.handle_messages(now);
             }
             FlowEvent::Closed(why) => state.end(Ending::Broken(why.into())),
         }

@@ -558,10 +558,14 @@ impl<T: Traces> State<T> {
         prefetch::value(&self.outputs[..]);
         let mut taken = Vec::new();
         for item in items {
-            for config in self.configs_before(&item) {
-                taken.extend(self.take(config, now));
+            if self.ended.is_some() {
+                for config in self.configs_before(&item) {
+                    taken.extend(self.take(config, now));
+                }
             }
-            taken.extend(self.take(item, now));
+            if let Some(new) = self.take(item, now) {
+                taken.push(new);
+            }
         }
         taken
     }

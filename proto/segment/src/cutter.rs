@@ -229,6 +229,9 @@ impl Cutter {
             Some(silence) => Some(silence.stamp(&mapping, frame.time)),
             None => (cuts.is_empty() && is_shifted).then(|| mapping.frame(frame.time)),
         };
+        if cuts.is_empty() && between.is_none() && after_data.is_none() {
+            return Vec::new();
+        }
         let cuts = cuts.iter().map(|cut| cut.frame(frame.time));
         after_data.into_iter().chain(between).chain(cuts).collect()
     }

@@ -91,6 +91,11 @@ pub(crate) fn sample(frame: &Frame) -> Option<flv::Content> {
 /// `None` if the frame says nothing, such as a key frame that does not repeat the parameter sets. Only headers are read.
 /// Fingerprints are not stable between releases.
 pub(crate) fn fingerprint(frame: &Frame, has_config: bool) -> Option<u64> {
+    if has_config && &frame.codec.0 == b"mp4a" {
+        // Most audio frames come here, and need neither a slice nor a hash.
+        let has_media = flv::has_content(frame.kind, &frame.payload) || media(frame).is_some();
+        return has_media.then_some(0);
+    }
     let data = media(frame)?.data;
     let mut hasher = DefaultHasher::new();
     frame.codec.hash(&mut hasher);
@@ -98,7 +103,7 @@ pub(crate) fn fingerprint(frame: &Frame, has_config: bool) -> Option<u64> {
         (_, Some(syntax)) if !has_config => syntax.parameter_sets(&data)?.hash(&mut hasher),
         (b"av01", _) => video::av1_sequence_header(&data)?.hash(&mut hasher),
         (b"vp09", _) => video::vp9_format(&data)?.hash(&mut hasher),
-        (b"mp4a", _) if !has_config => aac::adts_config(&data)?.hash(&mut hasher),
+        (b"mp4a", _) => aac::adts_config(&data)?.hash(&mut hasher),
         (b".mp3", _) => mp3::format(&data)?.hash(&mut hasher),
         (b"ac-3" | b"ec-3", _) => dolby::format(&data)?.hash(&mut hasher),
         _ => {}

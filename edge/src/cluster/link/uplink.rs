@@ -16,6 +16,8 @@ pub(crate) struct Uplink {
     /// The publish's number on the link.
     id: u32,
     frames: Vec<v1::Frame>,
+    /// The number of frames in the previous batch. The next batch is likely to have as many.
+    last_batch: usize,
     traced: Vec<SentSample>,
     /// Bytes of payload in `frames`.
     bytes: usize,
@@ -29,6 +31,7 @@ impl Uplink {
             id,
             frames: Vec::new(),
             traced: Vec::new(),
+            last_batch: 0,
             bytes: 0,
             ingest_micros: 0,
         }
@@ -57,6 +60,9 @@ impl relay::publisher::Uplink for Uplink {
             });
         }
         self.bytes += wire.payload.len();
+        if self.frames.is_empty() {
+            self.frames.reserve(self.last_batch);
+        }
         self.frames.push(wire);
         self.ingest_micros = ingest_micros;
         // However much is ready, a message carries little more than the largest frame.
@@ -67,7 +73,7 @@ impl relay::publisher::Uplink for Uplink {
 
     fn flush(&mut self) {
         if !self.frames.is_empty() {
-            self.bytes = 0;
+            (self.bytes, self.last_batch) = (0, self.frames.len());
             self.link.send(Command::Frames {
                 frames: std::mem::take(&mut self.frames),
                 ingest_micros: self.ingest_micros,

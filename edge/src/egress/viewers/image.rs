@@ -1,5 +1,6 @@
 //! Frames encoded as RTMP chunks, once for all viewers that can share them.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
@@ -128,6 +129,33 @@ pub(super) const BURSTS: usize = 8;
 /// Bytes of a burst without its last frame.
 const BURST_BYTES: usize = 128 * 1024;
 
+/// The longest burst whose memory is used again. A short burst that waits for a full socket may hold this much.
+const REUSED_BYTES_MAX: usize = 4 * 1024;
+
+thread_local! {
+    /// The rest of the buffer of this thread's last short burst.
+    static LAST_BUFFER: Cell<BytesMut> = Cell::default();
+}
+
+/// Returns the `len` or fewer bytes that `fill` writes. The burst of a stream's only viewer is dropped as soon as it is sent. The next
+/// burst then gets its memory, which is still in the processor's cache.
+fn filled(len: usize, fill: impl FnOnce(&mut BytesMut)) -> Bytes {
+    let is_short = len <= REUSED_BYTES_MAX;
+    let mut buffer = match is_short {
+        true => LAST_BUFFER.take(),
+        false => BytesMut::new(),
+    };
+    if !buffer.try_reclaim(len) {
+        buffer = BytesMut::with_capacity(len);
+    }
+    fill(&mut buffer);
+    let bytes = buffer.split().freeze();
+    if is_short {
+        LAST_BUFFER.set(buffer);
+    }
+    bytes
+}
+
 impl Burst {
     /// Encodes frames from `view` on; `None` if something other than a frame is next.
     pub(super) fn build(
@@ -148,24 +176,25 @@ impl Burst {
         if count == 0 {
             return None;
         }
-        let mut out = BytesMut::with_capacity(len);
         let (mut ends, messages) = (Vec::new(), count);
         let mut after = view.clone();
-        while count > 0
-            && let Read::Frame(item) = after.read(backlog)
-        {
-            count -= 1;
-            let time = shown_at(&item.frame, item.frame.time);
-            encode(&item.frame, time, shape, &mut out);
-            if !traced.is_empty() && traced.get(item.at).is_some() {
-                ends.push((item.at, out.len()));
+        let bytes = filled(len, |out| {
+            while count > 0
+                && let Read::Frame(item) = after.read(backlog)
+            {
+                count -= 1;
+                let time = shown_at(&item.frame, item.frame.time);
+                encode(&item.frame, time, shape, out);
+                if !traced.is_empty() && traced.get(item.at).is_some() {
+                    ends.push((item.at, out.len()));
+                }
             }
-        }
-        (!out.is_empty()).then(|| Self {
+        });
+        (!bytes.is_empty()).then(|| Self {
             shape,
             before: view.clone(),
             after,
-            bytes: out.freeze(),
+            bytes,
             messages,
             ends,
             in_file: InFile::Unasked,

@@ -444,6 +444,9 @@ impl Play {
             traced,
         } = &mut *store;
         bookmarks.advance(&mut self.bookmark, self.view.cursor());
+        if self.view.cursor().is_caught_up(backlog) {
+            return Found::Nothing;
+        }
         self.view.select_tracks(self.tracks, backlog);
         let shape = Shape {
             stream: self.id,

@@ -62,7 +62,7 @@ impl Store {
             backlog,
             bookmarks,
             images: Images::default(),
-            bursts: Vec::new(),
+            bursts: Vec::with_capacity(1),
             file: None,
             traced: Marks::new(),
         }

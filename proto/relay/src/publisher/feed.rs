@@ -24,7 +24,7 @@ pub(super) struct Feed<U: Uplink> {
     /// Set while the epoch of `next` is being completed.
     successor: Option<Successor>,
     /// Set from the beginning of the new epoch until an origin carries it.
-    earlier: Option<Earlier<U>>,
+    earlier: Option<Box<Earlier<U>>>,
     replay: Backlog,
     cursor: Cursor,
     /// Bytes of payload in the replay that are not sent.
@@ -335,8 +335,8 @@ impl<U: Uplink> Feed<U> {
         }
         self.local.stream = None;
         self.waiting.is_unwatched = false;
-        if let Some(Earlier { uplink, .. }) = self.earlier.take() {
-            uplink.unpublish(how);
+        if let Some(earlier) = self.earlier.take() {
+            earlier.uplink.unpublish(how);
         }
         if let Some(Attached { uplink, .. }) = self.attached.take() {
             uplink.unpublish(how);
@@ -417,11 +417,11 @@ impl<U: Uplink> Feed<U> {
         {
             let replay = self.begin_epoch(epoch, time);
             let first_new = self.next.seq;
-            self.earlier = Some(Earlier {
+            self.earlier = Some(Box::new(Earlier {
                 replay,
                 uplink,
                 first_new,
-            });
+            }));
             return true;
         }
         false
@@ -434,7 +434,7 @@ impl<U: Uplink> Feed<U> {
             mut replay,
             uplink,
             first_new,
-        }) = self.earlier.take()
+        }) = self.earlier.take().map(|it| *it)
         else {
             return;
         };

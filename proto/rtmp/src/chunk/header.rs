@@ -161,10 +161,12 @@ pub(super) fn put_full(
     stream: u32,
 ) {
     put_basic(out, Format::Full, chunk_stream);
-    out.put_uint(u64::from(time.min(EXTENDED)), 3);
-    out.put_uint(len as u64, 3);
-    out.put_u8(type_id);
-    out.put_u32_le(stream);
+    let mut fields = [0; 11];
+    fields[..3].copy_from_slice(&time.min(EXTENDED).to_be_bytes()[1..]);
+    fields[3..6].copy_from_slice(&(len as u64).to_be_bytes()[5..]);
+    fields[6] = type_id;
+    fields[7..].copy_from_slice(&stream.to_le_bytes());
+    out.put_slice(&fields);
     if time >= EXTENDED {
         out.put_u32(time);
     }
