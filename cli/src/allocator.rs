@@ -31,3 +31,44 @@ pub(crate) fn return_pages_if_small() {
             .exec();
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::process::ExitCode;
+    use std::time::Duration;
+
+    use node::process::Setup;
+
+    use super::*;
+
+    /// This test is here because it needs the program's allocator.
+    #[test]
+    fn an_idle_worker_returns_the_memory_that_another_thread_has_freed() {
+        const LIMIT: u64 = 128 << 20;
+        let until = async |is_wanted: fn(u64) -> bool| {
+            while !is_wanted(Budget::of_process(LIMIT).figures().measured) {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        };
+        // mimalloc gives a page back to the thread that has filled it, once that thread frees a part of it.
+        let allocate = async {
+            let frames = vec![vec![1_u8; 32 << 10]; 4096];
+            frames.into_iter().step_by(2).collect::<Vec<_>>()
+        };
+        let peak = async {
+            let frames = node::task::spawn(allocate).await.unwrap();
+            until(|used| used > LIMIT).await;
+            drop(frames);
+            until(|used| used < LIMIT / 2).await;
+        };
+        let setup = Setup {
+            service: "test",
+            node: "test".into(),
+            log: node::telemetry::Log::default(),
+            trace: node::telemetry::Trace::default(),
+            threads: Some(2),
+        };
+        let role = async { Ok(tokio::time::timeout(Duration::from_secs(60), peak).await?) };
+        assert_eq!(node::process::run(&setup, role), ExitCode::SUCCESS);
+    }
+}

@@ -3,6 +3,7 @@
 //! [`budget::Accounts`] decides. This module shares it between threads, measures the process, and returns the bytes of a permit
 //! when it is dropped.
 
+mod heaps;
 mod memory;
 mod report;
 
@@ -15,6 +16,7 @@ use budget::Accounts;
 pub use budget::{CHECK_EVERY, Figures, Need, Payer, Short, Uptake};
 use tokio::sync::watch;
 
+pub use self::heaps::collect_heap_on_demand;
 use self::memory::Limit;
 
 /// The memory limit is read again after this time, because an orchestrator can change it.
@@ -115,7 +117,7 @@ impl Budget {
             let limit = Limit::find(setting);
             while setting == configured() && since.elapsed() < LIMIT_EVERY {
                 if self.figures().measured > limit.bytes / RELEASED_ABOVE {
-                    memory::release_freed();
+                    heaps::release_freed();
                 }
                 self.measure(&limit);
                 pause();

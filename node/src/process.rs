@@ -146,6 +146,9 @@ pub fn run(setup: &Setup, role: impl Future<Output = Result<(), Failure>>) -> Ex
             Ok(guard) => guard,
             Err(error) => return refuse(&error),
         };
+        for _ in 0..runtime.metrics().num_workers() {
+            crate::task::spawn(crate::budget::collect_heap_on_demand());
+        }
         let outcome = role.await;
         let code = match outcome {
             Ok(()) => ExitCode::SUCCESS,

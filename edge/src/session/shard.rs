@@ -93,6 +93,7 @@ pub(crate) fn start(
         let srt = setup.srt.clone();
         let shard = Shard::build(handle, setup);
         let local = LocalSet::new();
+        local.spawn_local(node::budget::collect_heap_on_demand());
         for port in ports {
             local.spawn_local(shard.clone().serve_udp(port, srt.clone()));
         }

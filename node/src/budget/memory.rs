@@ -60,16 +60,6 @@ impl Limit {
     }
 }
 
-/// Makes the allocator return the memory that was freed over a second ago. Otherwise it would count as used, and an idle server
-/// would go on refusing viewers after a flood: mimalloc returns memory only after 10,000 slow allocations, or when a thread that has
-/// allocated ends. Its function for this needs unsafe code.
-pub(super) fn release_freed() {
-    let allocate = || drop(std::hint::black_box(Box::new(0_u8)));
-    if let Ok(thread) = std::thread::Builder::new().spawn(allocate) {
-        let _ = thread.join();
-    }
-}
-
 /// A control group of this process.
 #[derive(Debug, PartialEq, Eq)]
 struct Group {

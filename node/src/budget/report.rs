@@ -12,6 +12,9 @@ use crate::problems::Problems;
 /// Refusals count as one problem if they are at most this many times `problems.stall` apart.
 const STALLS_REMEMBERED: u32 = 2;
 
+/// A shortage that outlasts the peak of its viewers by this time has another cause.
+const PEAK_REMEMBERED: Duration = Duration::from_secs(30);
+
 /// A time in which charges are refused.
 #[derive(Default)]
 struct Shortage {
@@ -19,6 +22,7 @@ struct Shortage {
     last: Duration,
     /// The most that viewers have held. The cause describes that moment, because closed clients soon hide who has caused it.
     peak: u64,
+    peak_at: Duration,
     cause: String,
 }
 
@@ -53,7 +57,8 @@ impl Budget {
             if has_refused || *budget.0.is_short.borrow() {
                 let shortage = shortage.get_or_insert_default();
                 shortage.last = now;
-                if figures.viewers >= shortage.peak {
+                if figures.viewers >= shortage.peak || now > shortage.peak_at + PEAK_REMEMBERED {
+                    shortage.peak_at = now;
                     (shortage.peak, shortage.cause) = (figures.viewers, budget.cause());
                 }
             }
@@ -68,7 +73,7 @@ impl Budget {
         let state = self.state();
         let figures = state.accounts.figures();
         let mut cause = format!(
-            "Memory is short, so viewers are refused. At the peak, the process used {} of the {} MiB that {} allows, and viewers held {} of their {} MiB.",
+            "Memory is short, so viewers are refused. At the viewers' recent peak, the process used {} of the {} MiB that {} allows, and viewers held {} of their {} MiB.",
             figures.measured >> 20,
             figures.limit >> 20,
             state.source,

@@ -259,6 +259,8 @@ fn number(text: &str, key: &str) -> f64 {
 /// Starts an edge and an origin in this process, as a process of each would run them. Returns the
 /// edge's addresses for RTMP and RTMFP.
 fn serve() -> (SocketAddr, SocketAddr) {
+    // In a control group that other tests fill, the nodes would allocate in order to collect their heaps.
+    let _ = node::budget::Budget::of_process(16 << 30);
     let (tell, told) = mpsc::channel();
     std::thread::spawn(move || {
         let setup = node::process::Setup {
