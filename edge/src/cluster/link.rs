@@ -211,6 +211,15 @@ pub(crate) enum LinkEvent {
         /// Whether the edge may drop the tail.
         is_stored: bool,
     },
+    /// A subscribed stream is published at this origin. The stream already knows.
+    Published {
+        /// The link.
+        link: LinkId,
+        /// Which subscription.
+        subscription: SubscriptionId,
+        /// The publish.
+        epoch: Epoch,
+    },
     /// A subscribed stream is not, or no longer, published at this origin.
     Vacant {
         /// The link.

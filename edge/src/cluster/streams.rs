@@ -441,6 +441,14 @@ impl Task {
             LinkEvent::TailAnswer { at, is_stored } => {
                 self.placement.handle_tail_answer(at, is_stored, now);
             }
+            LinkEvent::Published {
+                link,
+                subscription,
+                epoch,
+            } => {
+                self.placement
+                    .handle_published(link, subscription, epoch, now);
+            }
             LinkEvent::Vacant {
                 link,
                 subscription,

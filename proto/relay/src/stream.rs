@@ -8,6 +8,7 @@
 
 mod local;
 mod parameter_sets;
+mod revival;
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};

@@ -12,7 +12,7 @@ use model::{EdgeId, EdgeLife, Epoch, OriginId, Position, Sequenced, StreamKey};
 use relay::placement::{self, Action, Command, Placement};
 use relay::publisher::{self, Grant, Publisher, Uplink as _};
 use relay::stream::{Item, Stream};
-use relay::{LinkId, OnLink, Parting, PublicationId, Reach, Reason, Vacancy};
+use relay::{LinkId, OnLink, Parting, PublicationId, Reach, Reason, SubscriptionId, Vacancy};
 
 use super::wire::{Outbox, ToEdge, ToOrigin, Wire, by_id, unpublish};
 
@@ -32,6 +32,18 @@ const PUBLISHING: publisher::Settings = publisher::Settings {
     coalesce: None,
 };
 
+/// How long a link's reports about streams wait for the placement, which is another task in a real edge.
+const REPORT_DELAY: Duration = Duration::from_millis(20);
+
+/// A link's report that a subscribed stream is vacant, or published.
+struct Report {
+    due: Instant,
+    link: LinkId,
+    stream: SubscriptionId,
+    epoch: Epoch,
+    vacancy: Option<Vacancy>,
+}
+
 pub(super) struct Edge {
     pub(super) life: EdgeLife,
     pub(super) replica: Replica,
@@ -39,6 +51,7 @@ pub(super) struct Edge {
     links: BTreeMap<LinkId, Link>,
     pub(super) clients: BTreeMap<PublicationId, Client>,
     outbox: Outbox,
+    reports: Vec<Report>,
     /// How often an origin has let a publisher drop frames early.
     pub(super) releases: u64,
     /// Whether publishers use local delivery. Real edges do only in `selvage serve`, which has fewer kinds of faults.
@@ -103,6 +116,7 @@ impl Edge {
             links: BTreeMap::new(),
             clients: BTreeMap::new(),
             outbox: Outbox::default(),
+            reports: Vec::new(),
             releases: 0,
             delivers_locally: false,
             ends: Vec::new(),
@@ -169,6 +183,7 @@ impl Edge {
     }
 
     pub(super) fn link_down(&mut self, link: LinkId, now: Instant) {
+        self.pass_reports(now);
         if self.links.remove(&link).is_some() {
             self.placement.handle_link_down(link, now);
         }
@@ -273,30 +288,47 @@ impl Edge {
         let Some((stream, epoch)) = subscriptions.get_mut(&source.id) else {
             return;
         };
-        let how = match source.state() {
+        let vacancy = match source.state() {
             source::State::Published => {
                 *epoch = Epoch(source.epoch);
                 if source.granted > source.epoch {
                     stream.handle_completion(*epoch, Epoch(source.granted));
                 }
                 stream.handle_published(*epoch, None, None);
-                return stream.handle_behind(Position {
+                stream.handle_behind(Position {
                     epoch: *epoch,
                     seq: source.frames,
                 });
+                None
             }
-            source::State::Waiting => Vacancy::Waiting,
-            source::State::Unpublished if source.lost => Vacancy::Lost,
-            source::State::Unpublished => Vacancy::Unpublished,
-            source::State::Moved => Vacancy::Moved,
-            source::State::Refused => Vacancy::Refused,
+            source::State::Waiting => Some(Vacancy::Waiting),
+            source::State::Unpublished if source.lost => Some(Vacancy::Lost),
+            source::State::Unpublished => Some(Vacancy::Unpublished),
+            source::State::Moved => Some(Vacancy::Moved),
+            source::State::Refused => Some(Vacancy::Refused),
             source::State::Unspecified => return,
         };
         let (stream, epoch) = (stream.id(), *epoch);
-        if how == Vacancy::Refused {
+        if vacancy == Some(Vacancy::Refused) {
             subscriptions.remove(&source.id);
         }
-        self.placement.handle_vacancy(link, stream, epoch, how, now);
+        self.reports.push(Report {
+            due: now + REPORT_DELAY,
+            link,
+            stream,
+            epoch,
+            vacancy,
+        });
+    }
+
+    fn pass_reports(&mut self, now: Instant) {
+        let placement = &mut self.placement;
+        for it in self.reports.drain(..) {
+            match it.vacancy {
+                Some(how) => placement.handle_vacancy(it.link, it.stream, it.epoch, how, now),
+                None => placement.handle_published(it.link, it.stream, it.epoch, now),
+            }
+        }
     }
 
     // ----- time and output
@@ -306,12 +338,16 @@ impl Edge {
         clients
             .filter_map(|client| client.publisher.deadline())
             .chain(self.placement.deadline())
+            .chain(self.reports.first().map(|it| it.due))
             .chain(self.replica.deadline())
             .min()
     }
 
     pub(super) fn handle_timeout(&mut self, now: Instant) {
         let due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
+        if due(self.reports.first().map(|it| it.due)) {
+            self.pass_reports(now);
+        }
         if due(self.replica.deadline()) {
             self.replica.handle_timeout(now);
         }

@@ -103,6 +103,8 @@ pub(super) struct Viewer {
     /// The last frame that it got, and when.
     pub(super) last: Option<Position>,
     pub(super) last_at: Duration,
+    /// The last notice that it got was the end of the stream.
+    has_end: bool,
     /// It was told that the stream is published, and not that it is over.
     pub(super) is_live: bool,
     pub(super) frames: u64,
@@ -118,6 +120,7 @@ impl Viewer {
             inbox: Arc::default(),
             last: None,
             last_at: Duration::ZERO,
+            has_end: false,
             is_live: false,
             frames: 0,
         }
@@ -129,12 +132,12 @@ impl Viewer {
         for event in events {
             match event {
                 Event::Attached { backlog, .. } => {
-                    self.last = backlog.head();
+                    (self.last, self.has_end) = (backlog.head(), false);
                     self.is_live = backlog.head().is_some();
                     self.last_at = now;
                 }
-                Event::Published => self.is_live = true,
-                Event::Unpublished => self.is_live = false,
+                Event::Published => (self.is_live, self.has_end) = (true, false),
+                Event::Unpublished => (self.is_live, self.has_end) = (false, true),
                 Event::Media { items, .. } => {
                     for item in items.iter() {
                         if let Item::Frame(item) = item {
@@ -155,6 +158,11 @@ impl Viewer {
         self.frames += 1;
         if let Some(last) = self.last.replace(at) {
             let (edge, key) = (self.edge, &self.key);
+            if self.has_end {
+                return Err(format!(
+                    "a viewer at e{edge} gets {at:?} of {key} after the notice of its end"
+                ));
+            }
             if at <= last {
                 return Err(format!(
                     "a viewer at e{edge} gets {at:?} of {key} after {last:?}"

@@ -470,7 +470,11 @@ fn handle_source(
                 epoch: subscription.epoch,
                 seq: source.frames,
             });
-            return None;
+            return Some(LinkEvent::Published {
+                link,
+                subscription: stream.id(),
+                epoch: subscription.epoch,
+            });
         }
         v1::source::State::Waiting => Vacancy::Waiting,
         v1::source::State::Unpublished if source.lost => Vacancy::Lost,

@@ -268,6 +268,35 @@ impl<T: Traces> Placement<T> {
 
     // ----- from links
 
+    /// An origin has reported a publish. Call this in the same order as [`Self::handle_vacancy`].
+    ///
+    /// The link has already called [`Stream::handle_published`], because frames follow at once. That call may have overtaken an earlier
+    /// vacancy, which has then interrupted a live stream.
+    pub fn handle_published(
+        &mut self,
+        link: LinkId,
+        subscription: SubscriptionId,
+        epoch: Epoch,
+        now: Instant,
+    ) {
+        let entry = self.subscriptions.get_mut(&subscription);
+        let entry = entry.filter(|it| it.leader.is_none());
+        let (Some(entry), Some(from)) = (entry, self.links.get(&link)) else {
+            return;
+        };
+        if entry.at.is_some_and(|at| at.link == link) {
+            entry.stream.revive(epoch);
+        } else if entry
+            .state
+            .as_ref()
+            .is_some_and(|it| it.epoch == epoch && it.origin.as_ref() == Some(&from.origin))
+        {
+            // The vacancy has sent the subscription away from the origin that has the stream.
+            entry.is_astray = false;
+            self.follow(subscription, now);
+        }
+    }
+
     /// An origin reports that a stream is not, or no longer, published there. `epoch` is the publish
     /// that ended.
     pub fn handle_vacancy(

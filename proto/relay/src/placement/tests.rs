@@ -5,6 +5,7 @@
     reason = "a test looks for one kind of action"
 )]
 
+mod overtaken;
 mod recordings;
 mod tails;
 
