@@ -1,6 +1,7 @@
 //! Shows the budget to operators, as metrics and as a problem.
 
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use problems::Code;
@@ -12,18 +13,35 @@ use crate::problems::Problems;
 /// Refusals count as one problem if they are at most this many times `problems.stall` apart.
 const STALLS_REMEMBERED: u32 = 2;
 
-/// A shortage that outlasts the peak of its viewers by this time has another cause.
+/// Refusals that go on for this long after a peak have another cause.
 const PEAK_REMEMBERED: Duration = Duration::from_secs(30);
 
-/// A time in which charges are refused.
+/// A time in which charges are refused. Its cause describes the peaks, because closed clients soon hide who has caused it.
 #[derive(Default)]
 struct Shortage {
     /// The process's uptime when the shortage last occurred.
     last: Duration,
-    /// The most that viewers have held. The cause describes that moment, because closed clients soon hide who has caused it.
-    peak: u64,
-    peak_at: Duration,
-    cause: String,
+    measured: Peak,
+    viewers: Peak,
+    /// The address that held most at the peak of `viewers`, and its bytes.
+    largest: Option<(IpAddr, u64)>,
+}
+
+#[derive(Default)]
+struct Peak {
+    bytes: u64,
+    at: Duration,
+}
+
+impl Peak {
+    /// Returns whether `bytes` replace the peak.
+    fn note(&mut self, bytes: u64, has_refused: bool, now: Duration) -> bool {
+        let is_new = bytes >= self.bytes || has_refused && now > self.at + PEAK_REMEMBERED;
+        if is_new {
+            *self = Self { bytes, at: now };
+        }
+        is_new
+    }
 }
 
 impl Budget {
@@ -57,35 +75,55 @@ impl Budget {
             if has_refused || *budget.0.is_short.borrow() {
                 let shortage = shortage.get_or_insert_default();
                 shortage.last = now;
-                if figures.viewers >= shortage.peak || now > shortage.peak_at + PEAK_REMEMBERED {
-                    shortage.peak_at = now;
-                    (shortage.peak, shortage.cause) = (figures.viewers, budget.cause());
+                shortage.measured.note(figures.measured, has_refused, now);
+                if shortage.viewers.note(figures.viewers, has_refused, now) {
+                    shortage.largest = budget.state().accounts.largest();
                 }
             }
             shortage.take_if(|it| now > it.last + inspection.settings.stall * STALLS_REMEMBERED);
             if let Some(shortage) = &shortage {
-                inspection.find_here(Code::MemoryShort, "", &shortage.cause);
+                inspection.find_here(Code::MemoryShort, "", &budget.cause(shortage));
             }
         });
     }
 
-    fn cause(&self) -> String {
+    fn cause(&self, shortage: &Shortage) -> String {
         let state = self.state();
         let figures = state.accounts.figures();
         let mut cause = format!(
-            "Memory is short, so viewers are refused. At the viewers' recent peak, the process used {} of the {} MiB that {} allows, and viewers held {} of their {} MiB.",
-            figures.measured >> 20,
+            "Memory is short, so viewers are refused. At the peak, the process used {} of the {} MiB that {} allows, and viewers held {} of their {} MiB.",
+            shortage.measured.bytes >> 20,
             figures.limit >> 20,
             state.source,
-            figures.viewers >> 20,
+            shortage.viewers.bytes >> 20,
             figures.for_viewers >> 20,
         );
-        let largest = state.accounts.largest();
-        if let Some((address, bytes)) =
-            largest.filter(|(_, bytes)| *bytes > figures.for_viewers / 8)
+        if let Some((address, bytes)) = shortage
+            .largest
+            .filter(|(_, bytes)| *bytes > figures.for_viewers / 8)
         {
             let _ = write!(cause, " Clients at {address} held {} MiB.", bytes >> 20);
         }
         cause
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_lower_value_replaces_a_peak_only_if_refusals_go_on_much_later() {
+        let mut peak = Peak::default();
+        for (bytes, has_refused, seconds, expected) in [
+            (30, true, 0, 30),
+            (90, false, 1, 90),
+            (10, true, 20, 90),
+            (10, false, 40, 90),
+            (10, true, 41, 10),
+        ] {
+            peak.note(bytes, has_refused, Duration::from_secs(seconds));
+            assert_eq!(peak.bytes, expected, "after {seconds} s");
+        }
     }
 }
