@@ -198,7 +198,7 @@ mod tests {
             while waits.len() < 20 {
                 let (mut reading, mut wake_ups) = (std::pin::pin!(reader.read_u8()), Vec::new());
                 let read = poll_fn(|cx| {
-                    wake_ups.push(LOAD.with(|load| load.waited.get()));
+                    wake_ups.push((LOAD.with(|load| load.waited.get()), is_busy()));
                     if reading.as_mut().poll(cx).is_ready() {
                         return Poll::Ready(());
                     }
@@ -210,7 +210,9 @@ mod tests {
                 });
                 read.await;
                 wake_ups.dedup();
-                waits.extend(is_busy().then_some(wake_ups.len() - 1));
+                // A worker that is not yet busy does not rest, so its turns are not counted.
+                let has_rested = wake_ups.iter().all(|(_, was_busy)| *was_busy);
+                waits.extend(has_rested.then_some(wake_ups.len() - 1));
             }
             waits
         };
