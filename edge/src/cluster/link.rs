@@ -217,7 +217,7 @@ pub(crate) enum LinkEvent {
         link: LinkId,
         /// Which subscription.
         subscription: SubscriptionId,
-        /// The publish.
+        /// The epoch that the origin has reported.
         epoch: Epoch,
     },
     /// A subscribed stream is not, or no longer, published at this origin.

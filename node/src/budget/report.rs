@@ -13,10 +13,10 @@ use crate::problems::Problems;
 /// Refusals count as one problem if they are at most this many times `problems.stall` apart.
 const STALLS_REMEMBERED: u32 = 2;
 
-/// Refusals that go on for this long after a peak have another cause.
+/// If refusals continue for this long after a peak, the report uses current values instead of that peak.
 const PEAK_REMEMBERED: Duration = Duration::from_secs(30);
 
-/// A time in which charges are refused. Its cause describes the peaks, because closed clients soon hide who has caused it.
+/// A period in which the budget refuses charges. The report uses peak values, because the responsible clients are soon disconnected.
 #[derive(Default)]
 struct Shortage {
     /// The process's uptime when the shortage last occurred.

@@ -92,7 +92,7 @@ pub(crate) fn sample(frame: &Frame) -> Option<flv::Content> {
 /// Fingerprints are not stable between releases.
 pub(crate) fn fingerprint(frame: &Frame, has_config: bool) -> Option<u64> {
     if has_config && &frame.codec.0 == b"mp4a" {
-        // Most audio frames come here, and need neither a slice nor a hash.
+        // AAC with a sequence header has a constant fingerprint, so this frequent case avoids the slice and the hash.
         let has_media = flv::has_content(frame.kind, &frame.payload) || media(frame).is_some();
         return has_media.then_some(0);
     }

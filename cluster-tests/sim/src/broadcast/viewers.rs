@@ -103,7 +103,7 @@ pub(super) struct Viewer {
     /// The last frame that it got, and when.
     pub(super) last: Option<Position>,
     pub(super) last_at: Duration,
-    /// The last notice that it got was the end of the stream.
+    /// The viewer was told that the stream has ended, and no publish has begun since.
     has_end: bool,
     /// It was told that the stream is published, and not that it is over.
     pub(super) is_live: bool,

@@ -129,7 +129,7 @@ pub(super) const BURSTS: usize = 8;
 /// Bytes of a burst without its last frame.
 const BURST_BYTES: usize = 128 * 1024;
 
-/// The longest burst whose memory is used again. A short burst that waits for a full socket may hold this much.
+/// The size limit of the reused buffer. A burst that waits for a full socket keeps the whole buffer, however short the burst is.
 const REUSED_BYTES_MAX: usize = 4 * 1024;
 
 thread_local! {
