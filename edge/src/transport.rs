@@ -35,7 +35,7 @@ use tokio_rustls::TlsAcceptor;
 
 pub(crate) use self::charge::Charge;
 use self::outbox::Outbox;
-pub(crate) use self::pages::{PageFile, Pages};
+pub(crate) use self::pages::{PageFile, PagePipe, Pages};
 pub(crate) use self::shared::{Shared, WeakShared};
 use self::socket::Socket;
 use crate::limits::{OUTBOX_HIGH_WATER, READ_BUFFER, WRITE_SLICES};

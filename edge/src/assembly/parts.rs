@@ -39,6 +39,7 @@ use crate::runtime::rates::AddressRate;
 use crate::session::context;
 use crate::session::shard::{self, Inbox, ShardHandle, ToShard};
 use crate::session::srt;
+use crate::transport::PagePipe;
 use crate::transport::permits::Permits;
 use crate::transport::rtmfp::{self, Forwarding};
 use crate::transport::udp::Port;
@@ -135,7 +136,8 @@ impl Parts {
         let tunnels = web.tunnels.clone();
         let (shards, inboxes): (Vec<_>, Vec<_>) = (0..count).map(shard::channel).unzip();
         // The runtime of each shard opens five descriptors of its own, and its viewers a `PageFile`.
-        let sockets = node::descriptors::for_clients(config.limits.connections, count * 6);
+        let own = count * (6 + PagePipe::DESCRIPTORS_PER_THREAD) + PagePipe::open_max();
+        let sockets = node::descriptors::for_clients(config.limits.connections, own);
         let permits = Permits::new(
             config.limits.connections,
             (

@@ -7,12 +7,15 @@
 //! Sockets read those pages until their bytes are acknowledged. So a file is only appended to, and never
 //! used again. The kernel frees a page when the file is closed and the last socket is done with it.
 
+mod pipe;
+
 use std::fs::File;
 use std::io;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::FileExt as _;
 use std::sync::{Arc, Weak};
 
+pub(crate) use self::pipe::PagePipe;
 /// Sends bytes that leave together with the pages after them.
 pub(super) use self::system::send_head;
 
@@ -23,11 +26,17 @@ pub(crate) struct PageFile {
     len: u64,
 }
 
-/// Where bytes are in a [`PageFile`]. It does not keep the file open, so slow clients hold no descriptors.
+/// Where bytes are in a [`PageFile`] or a [`PagePipe`]. It keeps neither open, so slow clients hold no descriptors.
 #[derive(Clone)]
 pub(crate) struct Pages {
-    file: Weak<File>,
+    source: Source,
     offset: u64,
+}
+
+#[derive(Clone)]
+enum Source {
+    File(Weak<File>),
+    Pipe(Weak<PagePipe>),
 }
 
 impl PageFile {
@@ -43,15 +52,18 @@ impl PageFile {
         let offset = self.len;
         file.write_all_at(bytes, offset)?;
         self.len += bytes.len() as u64;
-        let file = Arc::downgrade(file);
-        Ok(Pages { file, offset })
+        let source = Source::File(Arc::downgrade(file));
+        Ok(Pages { source, offset })
     }
 }
 
 impl Pages {
-    /// Whether the file is still open.
+    /// Whether the file or pipe is still open.
     pub(super) fn is_open(&self) -> bool {
-        self.file.strong_count() > 0
+        match &self.source {
+            Source::File(file) => file.strong_count() > 0,
+            Source::Pipe(pipe) => pipe.strong_count() > 0,
+        }
     }
 
     /// Skips bytes that were sent.
@@ -64,8 +76,11 @@ impl Pages {
     /// # Errors
     /// `WouldBlock` if the socket is full. Other errors may be about the file.
     pub(super) fn send(&self, socket: BorrowedFd<'_>, len: usize) -> io::Result<usize> {
-        let file = self.file.upgrade().ok_or(io::ErrorKind::NotFound)?;
-        system::send(socket, &file, self.offset, len)
+        let closed = io::ErrorKind::NotFound;
+        match &self.source {
+            Source::File(file) => system::send(socket, &*file.upgrade().ok_or(closed)?, self.offset, len),
+            Source::Pipe(pipe) => pipe.upgrade().ok_or(closed)?.send(socket, self.offset, len),
+        }
     }
 }
 

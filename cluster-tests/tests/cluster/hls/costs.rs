@@ -1,6 +1,7 @@
 //! What HLS costs an edge and its origin.
 
 use std::io::{Read as _, Write as _};
+use std::ops::Range;
 
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::raw::dial;
@@ -10,26 +11,38 @@ use selvage_cluster_tests::lab::{
 
 use crate::jobs::stage::segments;
 
-/// The files in memory that a process has open for `sendfile`.
-fn page_files(process: u32) -> usize {
+/// How many files in memory, or pipes, a process has open by exactly one descriptor. A pipe with both ends open holds no segment.
+fn holders(process: u32, kind: &str) -> usize {
     let open = std::fs::read_dir(format!("/proc/{process}/fd")).unwrap();
     let paths = open.filter_map(|it| std::fs::read_link(it.ok()?.path()).ok());
-    paths
-        .filter(|it| it.to_string_lossy().contains("memfd:selvage"))
-        .count()
+    let paths: Vec<_> = paths
+        .filter(|it| it.to_string_lossy().contains(kind))
+        .collect();
+    let is_single = |path: &_| paths.iter().filter(|it| *it == path).count() == 1;
+    paths.iter().filter(|it| is_single(it)).count()
 }
 
 #[test]
 fn a_popular_segment_has_the_same_bytes_also_for_a_client_that_outlasts_its_pages() {
+    outlast_pages(Fixture::VideoOnly, 32 << 10..96 << 10, "memfd:selvage");
+}
+
+#[test]
+fn a_large_popular_segment_has_the_same_bytes_also_for_a_client_that_outlasts_its_pipe() {
+    outlast_pages(Fixture::LongGop, 96 << 10..1 << 20, "pipe:");
+}
+
+fn outlast_pages(fixture: Fixture, sizes: Range<usize>, kind: &str) {
     let cluster = Cluster::start(1, 1);
     let (edge, process) = (cluster.edges[0].addr, cluster.edges[0].process.id());
-    let _publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
-    let (path, first) = until_some("there is a large segment", PLAYER, || {
+    let before = holders(process, kind);
+    let _publisher = peer::publish(fixture, &cluster.url(0, "live", "a"));
+    let (path, first) = until_some("a segment has such a size", PLAYER, || {
         let path = format!("/live/a/{}", segments(edge, "/live/a/").pop_last()?.1.name);
         let bytes = http::get_bytes(edge, &path).unwrap();
-        (bytes.len() > 32 * 1024).then_some((path, bytes))
+        sizes.contains(&bytes.len()).then_some((path, bytes))
     });
-    assert_eq!(page_files(process), 0);
+    assert_eq!(holders(process, kind), before);
 
     // More than the socket takes, so that a response is begun from the pages and finished without them.
     let methods = ["GET", "HEAD", "GET"].repeat(100);
@@ -41,10 +54,10 @@ fn a_popular_segment_has_the_same_bytes_also_for_a_client_that_outlasts_its_page
         .write_all(requests.collect::<Vec<_>>().concat().as_bytes())
         .unwrap();
     until("the segment is in pages", PLAYER, || {
-        page_files(process) > 0
+        holders(process, kind) > before
     });
     until("the pages are released", PLAYER, || {
-        page_files(process) == 0
+        holders(process, kind) == before
     });
     for method in methods {
         let head = http::read_head(&mut socket).unwrap();

@@ -1,7 +1,7 @@
 //! Segments and parts that many players ask for.
 //!
 //! The packager keeps a file as slices of the stream's frames, which costs no memory. A [popular](segment::Popular) one is also kept for some seconds
-//! in one piece, and in [pages](PageFile) from which sockets send without a copy.
+//! in one piece, and in [pages](Pages) from which sockets send without a copy.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -11,17 +11,20 @@ use node::budget::{Account, Need, Permit};
 use tokio::time::Instant;
 
 use super::lock;
-use crate::transport::{PageFile, Pages};
+use crate::transport::{PageFile, PagePipe, Pages};
 
 /// A file in one piece.
 pub(crate) struct Whole {
     pub(crate) bytes: Bytes,
     /// `None` if the file is small, or the system has no such files.
     pub(crate) pages: Option<Pages>,
-    _file: Option<Arc<Mutex<PageFile>>>,
+    _owner: Option<Owner>,
     /// A response keeps it with `bytes`, and not the file, which takes a descriptor.
     pub(crate) permit: Arc<Permit>,
 }
+
+/// Keeps the file or the pipe of some pages open.
+type Owner = Arc<dyn Send + Sync>;
 
 /// How long a file stays whole. Most players have asked for it by then.
 const KEPT: Duration = Duration::from_secs(6);
@@ -31,6 +34,9 @@ const APPENDED: Duration = Duration::from_secs(2);
 
 /// Bytes from which a second system call costs less than a copy.
 const PAGES_MIN: usize = 32 * 1024;
+
+/// Bytes from which a file is worth one of the few [pipes](PagePipe).
+const PIPE_MIN: usize = 96 * 1024;
 
 /// The file that is appended to, and since when.
 static OPEN: Mutex<Option<(Weak<Mutex<PageFile>>, Instant)>> = Mutex::new(None);
@@ -52,27 +58,37 @@ impl Whole {
     }
 
     fn new(bytes: Bytes, permit: Permit) -> Self {
-        let file = (bytes.len() >= PAGES_MIN).then(|| {
-            let mut open = lock(&OPEN);
-            let recent = open
-                .as_ref()
-                .filter(|(_, since)| since.elapsed() < APPENDED);
-            recent
-                .and_then(|(file, _)| file.upgrade())
-                .unwrap_or_else(|| {
-                    let file = Arc::default();
-                    *open = Some((Arc::downgrade(&file), Instant::now()));
-                    file
-                })
-        });
-        let pages = file
-            .as_ref()
-            .and_then(|file| lock(file).append(&bytes).ok());
+        let (owner, pages) = copy_to_pages(&bytes).unzip();
         Self {
             bytes,
             pages,
-            _file: file,
+            _owner: owner,
             permit: Arc::new(permit),
         }
     }
+}
+
+fn copy_to_pages(bytes: &[u8]) -> Option<(Owner, Pages)> {
+    if bytes.len() >= PIPE_MIN
+        && let Ok((pipe, pages)) = PagePipe::fill(bytes)
+    {
+        return Some((pipe, pages));
+    }
+    let file = (bytes.len() >= PAGES_MIN).then(open_file)?;
+    let pages = lock(&file).append(bytes).ok()?;
+    Some((file, pages))
+}
+
+fn open_file() -> Arc<Mutex<PageFile>> {
+    let mut open = lock(&OPEN);
+    let recent = open
+        .as_ref()
+        .filter(|(_, since)| since.elapsed() < APPENDED);
+    recent
+        .and_then(|(file, _)| file.upgrade())
+        .unwrap_or_else(|| {
+            let file = Arc::default();
+            *open = Some((Arc::downgrade(&file), Instant::now()));
+            file
+        })
 }
