@@ -33,7 +33,7 @@ impl Payloads {
         }
         if payload.len() > room.capacity() {
             if payload.len() > BLOCK_REST {
-                return Bytes::copy_from_slice(&payload);
+                return exactly_sized(payload);
             }
             *room = blocks.take();
         }
@@ -46,6 +46,15 @@ impl Payloads {
         if let Self::Own(..) = self {
             *self = Self::own();
         }
+    }
+}
+
+/// The payload in an allocation of its size. A message that was assembled from chunks has one already, and is not copied.
+fn exactly_sized(payload: Bytes) -> Bytes {
+    let bytes = Vec::from(payload);
+    match bytes.capacity() == bytes.len() {
+        true => bytes.into(),
+        false => Bytes::copy_from_slice(&bytes),
     }
 }
 
@@ -71,6 +80,18 @@ mod tests {
         assert_eq!(place(3) + 500, place(5), "the large one lies elsewhere");
         assert_eq!(place(5) + 90, place(6));
         assert_eq!(place(6) + 7_000, place(7));
+    }
+
+    #[test]
+    fn a_large_payload_is_copied_unless_it_fills_its_allocation() {
+        for (range, is_copied) in [(0..20_000, false), (0..9_000, true), (9_000..20_000, true)] {
+            let buffer = Bytes::from(vec![7; 20_000]);
+            let (allocation, payload) = (buffer.as_ptr_range(), buffer.slice(range.clone()));
+            drop(buffer);
+            let kept = Payloads::own().keep(payload);
+            assert_eq!(kept, vec![7; range.len()]);
+            assert_eq!(allocation.contains(&kept.as_ptr()), !is_copied);
+        }
     }
 
     #[test]

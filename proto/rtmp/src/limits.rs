@@ -21,7 +21,8 @@ pub const OPEN_ASSEMBLIES_MAX: usize = 16;
 pub const ASSEMBLY_BYTES_MAX: usize = 2 * MESSAGE_MAX;
 
 /// Bytes allocated for an incomplete message before they arrive. Beyond this, memory is at most
-/// twice the received part, whatever length the header announces.
+/// twice the received part, whatever length the header announces. One message of a connection may also reserve
+/// the size of the read in which it begins.
 pub const ASSEMBLY_START: usize = 4096;
 
 /// Shorter bodies are copied out of the read buffer, because a slice would keep the whole

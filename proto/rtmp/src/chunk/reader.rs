@@ -199,6 +199,10 @@ impl Reader {
                     chunk_stream: stream.id,
                 });
             }
+            // Usually the other chunks are in the same read. Growing with each of them would copy the body several times.
+            if self.incomplete == 0 {
+                stream.partial.reserve_exact(stream.len.min(input.len()));
+            }
             self.incomplete += 1;
         }
         if self.held + here > limits::ASSEMBLY_BYTES_MAX {
@@ -370,6 +374,19 @@ mod tests {
             );
             assert_eq!(reader.held(), received);
         }
+    }
+
+    #[test]
+    fn only_one_incomplete_message_reserves_memory_for_the_rest_of_a_read() {
+        let (mut reader, mut input) = (Reader::new(), BytesMut::new());
+        reader.set_chunk_size(5_000);
+        for id in 3..6 {
+            input.extend_from_slice(&[id, 0, 0, 0, 0x80, 0, 0, 9, 1, 0, 0, 0]);
+            input.extend_from_slice(&[7; 5_000]);
+        }
+        assert_eq!(reader.next(&mut input), Ok(None));
+        let reserved = [0, 1, 2].map(|at| reader.streams[at].partial.capacity());
+        assert_eq!(reserved, [15_024, 5_000, 5_000]);
     }
 
     #[test]
