@@ -48,11 +48,16 @@ impl Waiting {
     /// Whether the frames leave now. They have `bytes` together, and the new ones `arrived` then, or later.
     pub(super) fn is_over(&mut self, bytes: u64, arrived: Instant, now: Instant) -> bool {
         self.since.get_or_insert(arrived);
-        let is_enough = match self.collects_for() {
-            Some(_) => bytes >= COALESCED_BYTES,
-            None => self.is_complete,
+        let (is_enough, next_read) = match self.collects_for() {
+            // After a pause of reading, more frames come only after a similar pause.
+            Some(time) if time > SOUND_WAIT => (
+                bytes >= COALESCED_BYTES,
+                now + now.saturating_duration_since(arrived),
+            ),
+            Some(_) => (bytes >= COALESCED_BYTES, now),
+            None => (self.is_complete, now),
         };
-        is_enough || self.deadline().is_some_and(|at| at <= now)
+        is_enough || self.deadline().is_some_and(|at| at <= next_read)
     }
 
     /// When they leave at the latest.

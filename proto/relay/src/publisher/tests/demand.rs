@@ -109,3 +109,18 @@ fn an_encoder_is_read_once_for_each_collected_batch_without_further_delay() {
         now = until;
     }
 }
+
+#[test]
+fn collected_frames_do_not_wait_for_a_read_after_their_deadline() {
+    for (pause_ms, is_sent) in [(40, false), (60, true), (99, true)] {
+        let (mut publisher, link, now) = accepted();
+        publisher.handle_demand(LinkId(1), UNWATCHED);
+        publisher.push(frame(Class::Key, 0), 0);
+        publisher.pump();
+        assert_eq!(link.take(), ["Key 0"]);
+        publisher.pause_reading(true, now).unwrap();
+        publisher.push(frame(Class::Delta, 40), 0);
+        publisher.send(now + Duration::from_millis(pause_ms));
+        assert_eq!(link.take().len(), usize::from(is_sent), "{pause_ms} ms");
+    }
+}
