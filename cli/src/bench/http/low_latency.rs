@@ -162,14 +162,10 @@ async fn start(
     folder: &Path,
 ) -> io::Result<(Vec<Child>, SocketAddr, SocketAddr)> {
     let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-    let (rtmp, other, link) = {
-        let held = (bind()?, bind()?, bind()?);
-        (
-            held.0.local_addr()?,
-            held.1.local_addr()?,
-            held.2.local_addr()?,
-        )
-    };
+    // No server gets port 0, because the system could give it a port that another one is about to bind.
+    let held = [bind()?, bind()?, bind()?, bind()?, bind()?];
+    let [rtmp, other, link, origin_health, edge_health] = held.map(|it| it.local_addr());
+    let (rtmp, other, link) = (rtmp?, other?, link?);
     let write = |name: &str, text: &str| std::fs::write(folder.join(name), text);
     let made = rcgen::generate_simple_self_signed(vec![other.ip().to_string()])
         .map_err(io::Error::other)?;
@@ -199,10 +195,14 @@ async fn start(
             )?;
             let origin = spawn(
                 &program,
-                &format!("origin --listen {link} --http 127.0.0.1:0 --data data"),
+                &format!(
+                    "origin --listen {link} --http {} --data data",
+                    origin_health?
+                ),
             )?;
             let edge = format!(
-                "edge --config edge.toml --origins {link} --rtmp {rtmp} --rtmps {other} --http 127.0.0.1:0"
+                "edge --config edge.toml --origins {link} --rtmp {rtmp} --rtmps {other} --http {}",
+                edge_health?
             );
             (
                 vec![origin, spawn(&program, &edge)?],
