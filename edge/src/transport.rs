@@ -7,6 +7,7 @@
 pub(crate) mod accept;
 pub(crate) mod batch;
 mod charge;
+mod corked;
 pub(crate) mod datagrams;
 pub(crate) mod ice;
 mod outbox;
@@ -17,6 +18,7 @@ pub(crate) mod rtmfp;
 mod rtmpe;
 mod shared;
 mod socket;
+mod tcp;
 pub(crate) mod tunnel;
 pub(crate) mod udp;
 pub(crate) mod web_socket;
@@ -180,7 +182,7 @@ impl Transport {
                 return socket.into_http(taken, charge).map(Opened::Http);
             }
             if spoken.rtmpe && ::rtmpe::VERSIONS.contains(&first) {
-                let opened = rtmpe::open(socket.into_connection(), is_taken);
+                let opened = rtmpe::open(socket.into_connection()?, is_taken);
                 let opened = tokio::time::timeout(timeout, opened).await;
                 let pipe = opened.map_err(|_| io::Error::from(io::ErrorKind::TimedOut))??;
                 socket = Socket::Pipe(Protocol::Rtmpe, pipe);
@@ -250,12 +252,12 @@ impl Transport {
     // ----- reading
 
     /// Reads what the socket has, at most one buffer. Returns the number of bytes; 0 is the end of the
-    /// stream. To be followed by [`Self::parse`]. Flows are fed by their listener.
+    /// stream. To be followed by [`Self::parse`]. Flows are fed by their listener. Without a context, new input wakes no task.
     ///
     /// All clients of a shard share `buffer`, so that idle clients need none of their own.
     pub(crate) fn poll_read(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: Option<&mut Context<'_>>,
         buffer: &mut BytesMut,
         most: usize,
     ) -> Poll<io::Result<usize>> {
@@ -265,7 +267,24 @@ impl Transport {
         buffer.clear();
         buffer.extend_from_slice(&stream.unparsed);
         buffer.reserve(READ_BUFFER);
-        stream.socket.poll_read(cx, buffer, most)
+        stream.socket.read(cx, buffer, most)
+    }
+
+    /// Keeps input from waking the thread, until a read has a context again. Call it at the beginning of each pause.
+    ///
+    /// # Errors
+    /// The reactor has failed, and the socket is closed.
+    pub(crate) fn ignore_input(&mut self) -> io::Result<()> {
+        let has_output = self.queued() > 0;
+        let Self::Bytes(stream) = self else {
+            return Ok(());
+        };
+        match &mut stream.socket {
+            // The task may be waiting for room.
+            Socket::Tcp(tcp) if has_output => tcp.registered().map(drop),
+            Socket::Tcp(tcp) => tcp.unregister(),
+            Socket::Tls(_) | Socket::Pipe(..) => Ok(()),
+        }
     }
 
     /// Parses what was read. Messages may be slices of the buffer, and must be gone before the next
@@ -434,7 +453,7 @@ impl Transport {
         ready!(stream.socket.poll_shutdown(cx))?;
         buffer.clear();
         buffer.reserve(READ_BUFFER);
-        let read = ready!(stream.socket.poll_read(cx, buffer, usize::MAX))?;
+        let read = ready!(stream.socket.read(Some(cx), buffer, usize::MAX))?;
         if read == 0 {
             return Poll::Ready(Ok(()));
         }

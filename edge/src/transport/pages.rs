@@ -78,7 +78,9 @@ impl Pages {
     pub(super) fn send(&self, socket: BorrowedFd<'_>, len: usize) -> io::Result<usize> {
         let closed = io::ErrorKind::NotFound;
         match &self.source {
-            Source::File(file) => system::send(socket, &*file.upgrade().ok_or(closed)?, self.offset, len),
+            Source::File(file) => {
+                system::send(socket, &*file.upgrade().ok_or(closed)?, self.offset, len)
+            }
             Source::Pipe(pipe) => pipe.upgrade().ok_or(closed)?.send(socket, self.offset, len),
         }
     }

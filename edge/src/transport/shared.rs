@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 
 use super::Charge;
 use super::pages::{Pages, send_head};
-use super::socket::write_now;
+use super::tcp::{read_ready, write_now};
 
 /// Clones are the same socket.
 #[derive(Clone)]
@@ -30,8 +30,8 @@ impl WeakShared {
 }
 
 /// Makes the closing of a socket a reset, which frees its buffers at once.
-pub(super) fn discard_unsent(tcp: &TcpStream) {
-    let _ = SockRef::from(tcp).set_linger(Some(std::time::Duration::ZERO));
+pub(super) fn discard_unsent(socket: &SockRef<'_>) {
+    let _ = socket.set_linger(Some(std::time::Duration::ZERO));
 }
 
 struct Inner {
@@ -83,7 +83,7 @@ impl Shared {
             taken.load(Ordering::Relaxed),
             is_blocked.load(Ordering::Relaxed),
         )?;
-        discard_unsent(self.tcp());
+        discard_unsent(&self.tcp().into());
         let _ = SockRef::from(self.tcp()).shutdown(std::net::Shutdown::Both);
         Some(why)
     }
@@ -139,7 +139,7 @@ impl AsyncRead for Shared {
     ) -> Poll<io::Result<()>> {
         loop {
             ready!(self.tcp().poll_read_ready(cx))?;
-            if let Some(read) = super::socket::read_ready(self.tcp(), into) {
+            if let Some(read) = read_ready(self.tcp(), into) {
                 let charged = self.0.charge.note_read(read?);
                 return Poll::Ready(charged.map_err(io::Error::other));
             }

@@ -4,27 +4,33 @@ use std::io::{self, IoSlice};
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use bytes::{BufMut, BytesMut};
+use bytes::BytesMut;
+use node::tls::ALPN_H2;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, DuplexStream, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
+use super::corked::Corked;
 use super::pages::Pages;
 use super::shared::discard_unsent;
+use super::tcp::Tcp;
 use super::{Charge, Connection, HttpSocket, Shared};
 use crate::observe::metrics::Protocol;
 
 /// Longest read from TLS: one record.
 const TLS_READ: usize = 16 * 1024;
 
+/// The first byte of HTTP/2. Some clients offer `h2` by ALPN, and then send a `GET` of HTTP/1.1.
+const PREFACE_START: u8 = b'P';
+
 /// A client's socket.
 pub(super) enum Socket {
     /// RTMP.
-    Tcp(TcpStream),
+    Tcp(Tcp),
     /// RTMPS.
     Tls(Box<TlsStream<Shared>>),
     /// RTMP through a tunnel.
@@ -40,7 +46,7 @@ impl Socket {
         charge: &Arc<Charge>,
     ) -> io::Result<Self> {
         let Some(acceptor) = tls else {
-            return Ok(Self::Tcp(socket));
+            return Ok(Self::Tcp(Tcp::Registered(socket)));
         };
         let stream = tokio::time::timeout(
             timeout,
@@ -57,7 +63,7 @@ impl Socket {
         let is_taken = !matches!(self, Self::Tcp(_));
         let read = async {
             match self {
-                Self::Tcp(tcp) => tcp.peek(&mut first).await,
+                Self::Tcp(tcp) => tcp.registered()?.peek(&mut first).await,
                 Self::Tls(tls) => tls.read(&mut first).await,
                 Self::Pipe(_, pipe) => pipe.read(&mut first).await,
             }
@@ -68,12 +74,12 @@ impl Socket {
         }
     }
 
-    pub(super) fn into_connection(self) -> Box<dyn Connection> {
-        match self {
-            Self::Tcp(tcp) => Box::new(tcp),
+    pub(super) fn into_connection(self) -> io::Result<Box<dyn Connection>> {
+        Ok(match self {
+            Self::Tcp(tcp) => Box::new(tcp.into_registered()?),
             Self::Tls(tls) => tls,
             Self::Pipe(_, pipe) => Box::new(pipe),
-        }
+        })
     }
 
     /// The socket of a client that speaks HTTP. `first` is a byte that was read already.
@@ -85,8 +91,14 @@ impl Socket {
         let is_plain = matches!(self, Self::Tcp(_));
         let (tcp, connection): (_, Box<dyn Connection>) = match self {
             Self::Tcp(tcp) => {
-                let tcp = Shared::new(tcp, charge.clone());
+                let tcp = Shared::new(tcp.into_registered()?, charge.clone());
                 (tcp.clone(), Box::new(tcp))
+            }
+            Self::Tls(tls)
+                if tls.get_ref().1.alpn_protocol() == Some(ALPN_H2)
+                    && first == Some(PREFACE_START) =>
+            {
+                (tls.get_ref().0.clone(), Box::new(Corked::new(tls)))
             }
             Self::Tls(tls) => (tls.get_ref().0.clone(), tls),
             Self::Pipe(..) => return Err(io::Error::other("a tunnel does not carry HTTP")),
@@ -102,8 +114,8 @@ impl Socket {
     /// See [`Transport::discard_unsent`](super::Transport::discard_unsent).
     pub(super) fn discard_unsent(&self) {
         match self {
-            Self::Tcp(tcp) => discard_unsent(tcp),
-            Self::Tls(tls) => discard_unsent(tls.get_ref().0.tcp()),
+            Self::Tcp(tcp) => tcp.raw().iter().for_each(discard_unsent),
+            Self::Tls(tls) => discard_unsent(&tls.get_ref().0.tcp().into()),
             Self::Pipe(..) => {}
         }
     }
@@ -116,20 +128,15 @@ impl Socket {
         }
     }
 
-    /// Appends what is there to `buffer`; 0 at the end of the stream.
-    pub(super) fn poll_read(
+    /// Appends what is there to `buffer`; 0 at the end of the stream. Without a context, new input wakes no task.
+    pub(super) fn read(
         &mut self,
-        cx: &mut Context<'_>,
+        cx: Option<&mut Context<'_>>,
         buffer: &mut BytesMut,
         most: usize,
     ) -> Poll<io::Result<usize>> {
         match self {
-            Self::Tcp(tcp) => loop {
-                match read_ready(tcp, &mut (&mut *buffer).limit(most)) {
-                    Some(read) => return Poll::Ready(read),
-                    None => ready!(tcp.poll_read_ready(cx))?,
-                }
-            },
+            Self::Tcp(tcp) => tcp.read(cx, buffer, most),
             Self::Tls(tls) => poll_read(&mut **tls, cx, buffer, most),
             Self::Pipe(_, pipe) => poll_read(pipe, cx, buffer, most),
         }
@@ -143,20 +150,7 @@ impl Socket {
         slices: &[IoSlice<'_>],
     ) -> io::Result<usize> {
         match self {
-            Self::Tcp(tcp) => match (write_now(tcp, slices), cx) {
-                (Err(error), Some(cx)) if error.kind() == io::ErrorKind::WouldBlock => {
-                    match tcp.poll_write_ready(cx) {
-                        Poll::Pending => Err(error),
-                        Poll::Ready(Err(error)) => Err(error),
-                        // There is room since a moment ago: poll the task again.
-                        Poll::Ready(Ok(())) => {
-                            cx.waker().wake_by_ref();
-                            Err(error)
-                        }
-                    }
-                }
-                (done, _) => done,
-            },
+            Self::Tcp(tcp) => tcp.write(cx, slices),
             Self::Tls(tls) => write(&mut **tls, cx, slices),
             Self::Pipe(_, pipe) => write(pipe, cx, slices),
         }
@@ -165,7 +159,7 @@ impl Socket {
     /// Sends what the socket takes now of `len` bytes in a file. `None` if it took nothing, for any
     /// reason: [`Self::write`] then has the reason, or copies the bytes.
     pub(super) fn send_pages(&self, pages: &Pages, len: usize) -> Option<usize> {
-        let Self::Tcp(tcp) = self else {
+        let Self::Tcp(Tcp::Registered(tcp)) = self else {
             return None;
         };
         let sent = tcp.try_io(Interest::WRITABLE, || pages.send(tcp.as_fd(), len));
@@ -188,52 +182,22 @@ impl Socket {
     /// Tells the client that nothing more will be written.
     pub(super) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Self::Tcp(tcp) => {
-                Poll::Ready(socket2::SockRef::from(&*tcp).shutdown(std::net::Shutdown::Write))
-            }
+            Self::Tcp(tcp) => Poll::Ready(tcp.raw()?.shutdown(std::net::Shutdown::Write)),
             Self::Tls(tls) => Pin::new(&mut **tls).poll_shutdown(cx),
             Self::Pipe(_, pipe) => Pin::new(pipe).poll_shutdown(cx),
         }
     }
 }
 
-/// Appends what is there; `None` if that is nothing. A read that does not fill the buffer has emptied the socket. So its
-/// readiness is cleared, which saves the next read.
-pub(super) fn read_ready(tcp: &TcpStream, into: &mut impl BufMut) -> Option<io::Result<usize>> {
-    let mut read = None;
-    let outcome = tcp.try_io(Interest::READABLE, || {
-        let room = into.chunk_mut().len();
-        let taken = *read.insert(tcp.try_read_buf(into)?);
-        if taken > 0 && taken < room {
-            return Err(io::ErrorKind::WouldBlock.into());
-        }
-        Ok(taken)
-    });
-    match (outcome, read) {
-        (_, Some(taken)) => Some(Ok(taken)),
-        (Err(error), None) if error.kind() == io::ErrorKind::WouldBlock => None,
-        (done, None) => Some(done),
-    }
-}
-
-/// Writes what the socket takes now. For the system, a single slice is less work than a list with one, and
-/// `sendmsg` less than `writev`, which passes through the layer of files.
-pub(super) fn write_now(tcp: &TcpStream, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-    match slices {
-        [only] => tcp.try_write(only),
-        slices => tcp.try_io(Interest::WRITABLE, || {
-            socket2::SockRef::from(tcp).send_vectored(slices)
-        }),
-    }
-}
-
 /// Appends what is there to `buffer`, through initialised memory: rustls copies out of its own.
 fn poll_read(
     from: &mut (impl AsyncRead + Unpin),
-    cx: &mut Context<'_>,
+    cx: Option<&mut Context<'_>>,
     buffer: &mut BytesMut,
     most: usize,
 ) -> Poll<io::Result<usize>> {
+    let mut idle = Context::from_waker(Waker::noop());
+    let cx = cx.unwrap_or(&mut idle);
     let start = buffer.len();
     buffer.resize(start + TLS_READ.min(most), 0);
     let mut room = ReadBuf::new(&mut buffer[start..]);

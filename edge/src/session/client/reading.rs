@@ -3,8 +3,9 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, Waker, ready};
-use std::time::Instant;
+use std::sync::OnceLock;
+use std::task::{Context, Poll, ready};
+use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use node::moderation;
@@ -14,8 +15,38 @@ use super::state::{Ending, Role, State};
 use crate::session::strangers::{SMALL_READ, Strangers};
 use crate::transport::Transport;
 
-/// The timer of a client that is not read for now. It is kept for the next pause.
-pub(super) type ReadPause = Option<Pin<Box<Sleep>>>;
+/// Leaving the reactor and returning to it pays off for a run of so many pauses.
+const LONG_RUN: u8 = 6;
+
+/// The pauses of streams without viewers end at multiples of this time, so that one wake-up serves several streams.
+const GRID: Duration = Duration::from_millis(20);
+
+/// The pauses between the reads of a client.
+#[derive(Default)]
+pub(super) struct Pauses {
+    /// Set during a run of pauses. A run ends when the client's task waits for the socket.
+    pub(super) timer: Option<Pin<Box<Sleep>>>,
+    /// The number of pauses in this run, and in the one before.
+    run: u8,
+    last_run: u8,
+}
+
+impl Pauses {
+    fn end_run(&mut self) {
+        if self.timer.take().is_some() {
+            self.last_run = std::mem::take(&mut self.run);
+        }
+    }
+}
+
+/// The last point of the [`GRID`] from `now` to `until`, or `until` if there is none.
+fn on_grid(now: Instant, until: Instant) -> Instant {
+    static ZERO: OnceLock<Instant> = OnceLock::new();
+    let since = until.saturating_duration_since(*ZERO.get_or_init(|| now));
+    let excess = u64::try_from(since.as_nanos() % GRID.as_nanos()).unwrap_or(0);
+    let point = until.checked_sub(Duration::from_nanos(excess));
+    point.filter(|it| *it > now).unwrap_or(until)
+}
 
 impl State {
     /// As [`Transport::poll_read`], but pending during a pause. Unless the client publishes or
@@ -27,27 +58,23 @@ impl State {
         has_turn: bool,
     ) -> Poll<io::Result<usize>> {
         if !has_turn && !self.is_publisher() {
-            let read = ready!(self.transport.poll_read(cx, buffer, SMALL_READ))?;
+            let read = ready!(self.transport.poll_read(Some(cx), buffer, SMALL_READ))?;
             self.awaits_turn = read == SMALL_READ;
             return Poll::Ready(Ok(read));
         }
-        if let Some(pause) = &mut self.read_pause {
+        if let Some(pause) = &mut self.pauses.timer {
             ready!(pause.as_mut().poll(cx));
         }
         let may_pause = (moderation::is_busy() || self.is_unwatched()) && self.is_encoder();
-        if may_pause || self.read_pause.is_some() {
+        if may_pause || self.pauses.timer.is_some() {
             // Without the task's waker, so that sound does not wake it during the pause.
-            let read = self.transport.poll_read(
-                &mut Context::from_waker(Waker::noop()),
-                buffer,
-                usize::MAX,
-            );
+            let read = self.transport.poll_read(None, buffer, usize::MAX);
             if read.is_ready() {
                 return read;
             }
-            ready!(self.poll_pause(may_pause, cx));
+            ready!(self.poll_pause(may_pause, cx))?;
         }
-        self.transport.poll_read(cx, buffer, usize::MAX)
+        self.transport.poll_read(Some(cx), buffer, usize::MAX)
     }
 
     /// Counts the input that is held for a client who may not publish, after `read` more bytes.
@@ -109,24 +136,51 @@ impl State {
     }
 
     /// The socket is empty. Pending if a pause begins.
-    fn poll_pause(&mut self, may_pause: bool, cx: &mut Context<'_>) -> Poll<()> {
-        let mut until = None;
+    fn poll_pause(&mut self, may_pause: bool, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let (mut until, now) = (None, Instant::now());
         for role in self.streams.values_mut() {
             if let Role::Publishing(publish) = role {
-                until = publish
-                    .publication
-                    .ingest
-                    .pause_reading(may_pause, Instant::now());
+                until = publish.publication.ingest.pause_reading(may_pause, now);
             }
         }
-        let Some(until) = until.map(Into::into) else {
-            self.read_pause = None;
-            return Poll::Ready(());
+        let Some(mut until) = until else {
+            self.pauses.end_run();
+            return Poll::Ready(Ok(()));
         };
-        let pause = self
-            .read_pause
-            .get_or_insert_with(|| Box::pin(sleep_until(until)));
-        pause.as_mut().reset(until);
-        pause.as_mut().poll(cx)
+        // With more load, reading so many streams at once would delay the streams that have viewers.
+        if self.is_unwatched() && moderation::present_rest() < moderation::REST_MAX / 2 {
+            until = on_grid(now, until);
+        }
+        let pauses = &mut self.pauses;
+        pauses.run = pauses.run.saturating_add(1);
+        if pauses.run.max(pauses.last_run) >= LONG_RUN {
+            self.transport.ignore_input()?;
+        }
+        let timer = (pauses.timer).get_or_insert_with(|| Box::pin(sleep_until(until.into())));
+        timer.as_mut().reset(until.into());
+        timer.as_mut().poll(cx).map(Ok)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn pauses_end_together_and_never_later_than_planned() {
+        let start = Instant::now();
+        let ends = |length: Duration| -> BTreeSet<_> {
+            let end = |index| {
+                let now = start + GRID * index / 50;
+                let end = on_grid(now, now + length);
+                assert!(now < end && end <= now + length);
+                end
+            };
+            (0..50).map(end).collect()
+        };
+        assert!(ends(5 * GRID).len() <= 2);
+        assert!(ends(GRID / 2).len() >= 25);
     }
 }

@@ -16,7 +16,7 @@ use super::figures::Figures;
 use super::objects::Objects;
 use super::pace::Pace;
 use super::publishing::Publish;
-use super::reading::ReadPause;
+use super::reading::Pauses;
 use super::spans::Spans;
 use super::waiting::Waiting;
 use crate::egress::viewers::{Next, Play, Recorded};
@@ -28,7 +28,7 @@ use crate::transport::Transport;
 /// See the [module](self).
 pub(crate) struct State {
     pub(super) transport: Transport,
-    pub(super) read_pause: ReadPause,
+    pub(super) pauses: Pauses,
     /// The client has more input than it may send without a turn.
     pub(super) awaits_turn: bool,
     pub(super) session: ServerSession,
@@ -97,7 +97,7 @@ impl State {
         setup.seed = seed;
         Self {
             transport,
-            read_pause: None,
+            pauses: Pauses::default(),
             awaits_turn: false,
             session: ServerSession::new(setup, now),
             streams: BTreeMap::new(),

@@ -150,7 +150,10 @@ mod system {
         if len == 0 {
             return Ok(());
         }
-        complete(splice(from, None, to, None, len, SpliceFlags::NONBLOCK), len)
+        complete(
+            splice(from, None, to, None, len, SpliceFlags::NONBLOCK),
+            len,
+        )
     }
 
     /// Fails unless a call has moved `len` bytes. The error is never `WouldBlock`, which callers take for a full socket.
