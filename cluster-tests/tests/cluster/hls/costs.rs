@@ -19,7 +19,7 @@ fn holders(process: u32, kind: &str) -> usize {
         .filter(|it| it.to_string_lossy().contains(kind))
         .collect();
     let is_single = |path: &_| paths.iter().filter(|it| *it == path).count() == 1;
-    paths.iter().filter(|it| is_single(it)).count()
+    paths.iter().filter(|it| is_single(*it)).count()
 }
 
 #[test]
