@@ -270,7 +270,7 @@ impl Transport {
         stream.socket.read(cx, buffer, most)
     }
 
-    /// Keeps input from waking the thread, until a read has a context again. Call it at the beginning of each pause.
+    /// Keeps input from waking the thread, until [`Self::poll_read`] is called with `cx`. Call this method at the beginning of each pause.
     ///
     /// # Errors
     /// The reactor has failed, and the socket is closed.

@@ -58,7 +58,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Corked<T> {
     ) -> Poll<io::Result<usize>> {
         let len = from.iter().map(|it| it.len()).sum();
         self.unflushed = self.unflushed.saturating_add(len);
-        // Only the payload of a DATA frame is a second slice.
+        // `h2` writes a DATA frame as two slices, header and payload, and all other frames as one.
         self.skips_flush = from.len() > 1 && self.unflushed <= HELD_MAX;
         if self.skips_flush
             && let taken @ 1.. = self.tls.get_mut().1.writer().write_vectored(from)?

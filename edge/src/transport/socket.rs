@@ -128,7 +128,7 @@ impl Socket {
         }
     }
 
-    /// Appends what is there to `buffer`; 0 at the end of the stream. Without a context, new input wakes no task.
+    /// Appends the available input to `buffer` and returns its length; 0 is the end of the stream. Without `cx`, later input wakes no task.
     pub(super) fn read(
         &mut self,
         cx: Option<&mut Context<'_>>,

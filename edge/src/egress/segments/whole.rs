@@ -1,7 +1,7 @@
 //! Segments and parts that many players ask for.
 //!
 //! The packager keeps a file as slices of the stream's frames, which costs no memory. A [popular](segment::Popular) one is also kept for some seconds
-//! in one piece, and in [pages](Pages) from which sockets send without a copy.
+//! as one buffer, and in [pages](Pages) from which sockets send without a copy.
 
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(crate) struct Whole {
     pub(crate) permit: Arc<Permit>,
 }
 
-/// Keeps the file or the pipe of some pages open.
+/// The [`PageFile`] or [`PagePipe`] behind [`Whole::pages`]. The pages are valid while their owner lives.
 type Owner = Arc<dyn Send + Sync>;
 
 /// How long a file stays whole. Most players have asked for it by then.

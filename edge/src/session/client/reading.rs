@@ -24,7 +24,7 @@ const GRID: Duration = Duration::from_millis(20);
 /// The pauses between the reads of a client.
 #[derive(Default)]
 pub(super) struct Pauses {
-    /// Set during a run of pauses. A run ends when the client's task waits for the socket.
+    /// The timer of the current pause. It is reused for a run of pauses, which ends when the client's task waits for the socket.
     pub(super) timer: Option<Pin<Box<Sleep>>>,
     /// The number of pauses in this run, and in the one before.
     run: u8,
@@ -147,7 +147,7 @@ impl State {
             self.pauses.end_run();
             return Poll::Ready(Ok(()));
         };
-        // With more load, reading so many streams at once would delay the streams that have viewers.
+        // A heavily loaded shard does not align pauses: the burst of reads would delay the streams that have viewers.
         if self.is_unwatched() && moderation::present_rest() < moderation::REST_MAX / 2 {
             until = on_grid(now, until);
         }

@@ -187,7 +187,7 @@ mod tests {
 
     use super::*;
 
-    /// Fits into a pipe even if fragmented memory gives only buffers of 4 KiB.
+    /// The length of a test file. The file fits into a pipe even if fragmented memory gives only buffers of 4 KiB.
     const LEN: usize = 400_003;
 
     fn content(seed: u32) -> Vec<u8> {
