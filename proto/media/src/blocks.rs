@@ -13,7 +13,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
 
-use crate::limits::{BLOCK, REUSED_BLOCKS_MAX};
+use crate::limits::{BLOCK, FREE_BLOCKS_MAX, REUSED_BLOCKS_MAX};
 
 /// One of so many returned blocks is freed, so that the pool shrinks when streams need less.
 const FREED_ONE_IN: usize = 32;
@@ -67,7 +67,7 @@ impl Pool {
         self.streams += usize::from(handles.is_empty());
         while let Some(unused) = handles.pop_front_if(|it| it.try_reclaim(BLOCK)) {
             self.returned = (self.returned + 1) % FREED_ONE_IN;
-            if self.returned != 0 {
+            if self.returned != 0 && self.free.len() < self.streams * FREE_BLOCKS_MAX {
                 self.free.push(unused);
             }
         }
@@ -81,7 +81,7 @@ impl Pool {
 
     fn remove_stream(&mut self) {
         self.streams -= 1;
-        self.free.truncate(self.streams * REUSED_BLOCKS_MAX);
+        self.free.truncate(self.streams * FREE_BLOCKS_MAX);
     }
 }
 
@@ -113,6 +113,14 @@ mod tests {
         assert_eq!(pool.free.len(), 5);
         pool.remove_stream();
         assert_eq!(pool.free.len(), 0);
+    }
+
+    #[test]
+    fn the_pool_keeps_only_a_part_of_a_large_gop() {
+        let (mut pool, mut handles) = (Pool::new(), Handles::new());
+        drop(fill(&mut pool, &mut handles, REUSED_BLOCKS_MAX, 1));
+        drop(fill(&mut pool, &mut handles, 1, 2));
+        assert_eq!(pool.free.len() + handles.len(), FREE_BLOCKS_MAX);
     }
 
     #[test]

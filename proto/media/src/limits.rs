@@ -98,6 +98,9 @@ pub const BLOCK_REST: usize = BLOCK / 16;
 /// How many of a stream's newest blocks are reused: a GOP of 2 s at 750 kbit/s. Older blocks are freed with their last payload.
 pub const REUSED_BLOCKS_MAX: usize = 24;
 
+/// How many unused blocks a process keeps for each stream: those of a GOP of 2 s at 500 kbit/s.
+pub const FREE_BLOCKS_MAX: usize = 10;
+
 // A full set of configurations leaves room for media.
 const _: () = assert!(Limits::DEFAULT.config_bytes * 4 <= Limits::DEFAULT.bytes);
 // The bookkeeping of a full ring fits as well.
