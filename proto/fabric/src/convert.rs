@@ -129,8 +129,18 @@ const CUT: FourCc = FourCc(*b"cut ");
 #[must_use]
 pub fn numbered(id: u32, seq: u64, frame: &Frame) -> v1::Frame {
     v1::Frame {
+        id,
         seq,
-        ..wire(id, frame)
+        time: frame.time.0,
+        verdict: verdict(frame.kind, frame.class),
+        slot: frame.slot.0,
+        codec: u32::from_be_bytes(if frame.class == Class::Cut {
+            CUT.0
+        } else {
+            frame.codec.0
+        }),
+        payload: frame.payload.clone(),
+        in_force: false,
     }
 }
 
@@ -145,26 +155,8 @@ pub fn sequenced(id: u32, frame: &Sequenced) -> v1::Frame {
 #[must_use]
 pub fn in_force(id: u32, seq: u64, frame: &Frame) -> v1::Frame {
     v1::Frame {
-        seq,
         in_force: true,
-        ..wire(id, frame)
-    }
-}
-
-fn wire(id: u32, frame: &Frame) -> v1::Frame {
-    v1::Frame {
-        id,
-        seq: 0,
-        time: frame.time.0,
-        verdict: verdict(frame.kind, frame.class),
-        slot: frame.slot.0,
-        codec: u32::from_be_bytes(if frame.class == Class::Cut {
-            CUT.0
-        } else {
-            frame.codec.0
-        }),
-        payload: frame.payload.clone(),
-        in_force: false,
+        ..numbered(id, seq, frame)
     }
 }
 

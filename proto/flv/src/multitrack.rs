@@ -31,6 +31,7 @@ impl Tracks {
 
     /// Whether the player gets anything of a frame.
     #[must_use]
+    #[inline]
     pub fn has(self, frame: &Frame) -> bool {
         self == Self::All || !is_multitrack(frame) || plain_parts(frame, 0).is_some()
     }
@@ -59,8 +60,15 @@ pub fn plain_track(frame: &Frame, id: u8) -> Option<Cow<'_, Frame>> {
 
 /// Whether a frame is a multitrack message. It may still have only one track.
 #[must_use]
+#[inline]
 pub fn is_multitrack(frame: &Frame) -> bool {
-    after_multitrack_type(frame).is_some()
+    // Each backlog asks this for each frame, and most frames have no extended header.
+    let is_extended = frame.payload.first().is_some_and(|first| match frame.kind {
+        Kind::Video => (first >> 4) & EX_VIDEO != 0,
+        Kind::Audio => first >> 4 == EX_AUDIO,
+        Kind::Data => false,
+    });
+    is_extended && after_multitrack_type(frame).is_some()
 }
 
 /// The high half of the first byte, and the bytes after the packet type `Multitrack`.

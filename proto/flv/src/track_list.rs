@@ -57,7 +57,9 @@ impl TrackList {
             codec,
         };
         if frame.slot.0 & slot::BUNDLE == 0 {
-            return self.set(track(frame.slot.0.to_le_bytes()[0], frame.codec));
+            let track = track(frame.slot.0.to_le_bytes()[0], frame.codec);
+            // In the usual list, the last track is the audio track.
+            return self.0.last() != Some(&track) && self.set(track);
         }
         parts(frame).fold(false, |has_changed, part| {
             self.set(track(part.id, part.codec)) | has_changed

@@ -1,5 +1,6 @@
 //! The ring of a stream's frames.
 
+mod eviction;
 mod reading;
 
 use std::collections::VecDeque;
@@ -220,7 +221,7 @@ impl Backlog {
         if self.is_empty() || seq == 0 {
             self.restart(at);
         }
-        self.primed.clear();
+        self.forget_primed();
         self.take(Sequenced { at, frame });
         at
     }
@@ -246,7 +247,7 @@ impl Backlog {
         if pushed == Pushed::Restarted {
             self.restart(at);
         }
-        self.primed.clear();
+        self.forget_primed();
         if pushed != Pushed::Duplicate {
             self.take(Sequenced { at, frame });
         }
@@ -333,8 +334,21 @@ impl Backlog {
 
     /// The frame at a position, if it is kept.
     #[must_use]
+    #[inline]
     pub fn get(&self, at: Position) -> Option<&Sequenced> {
         self.entry(at).map(|entry| &entry.item)
+    }
+
+    /// The frames after `last`, oldest first. `None` if `last` is of another epoch, or if one of them was dropped.
+    #[must_use]
+    pub fn after(
+        &self,
+        last: Position,
+    ) -> Option<impl ExactSizeIterator<Item = &Sequenced> + Clone> {
+        let tail = self.tail().filter(|tail| tail.epoch == last.epoch)?;
+        let first = usize::try_from((last.seq + 1).checked_sub(tail.seq)?).ok()?;
+        let entries = self.ring.range(first.min(self.ring.len())..);
+        Some(entries.map(|entry| &entry.item))
     }
 
     /// The configuration in force behind the newest frame: data first, then video, then
@@ -397,6 +411,7 @@ impl Backlog {
         }
     }
 
+    #[inline]
     fn entry(&self, at: Position) -> Option<&Entry> {
         if at.epoch != self.epoch {
             return None;
@@ -406,6 +421,7 @@ impl Backlog {
     }
 
     /// Begins a run with the configuration that was primed.
+    #[cold]
     fn restart(&mut self, at: Position) {
         if let Some(head) = self.head() {
             self.ended = Some(head);
@@ -425,6 +441,13 @@ impl Backlog {
         self.epoch = at.epoch;
         self.run += 1;
         self.run_first = at.seq;
+    }
+
+    fn forget_primed(&mut self) {
+        // This runs for each frame, and the check is cheaper than clearing an empty list.
+        if !self.primed.is_empty() {
+            self.primed.clear();
+        }
     }
 
     fn forget(&mut self) {
@@ -450,8 +473,9 @@ impl Backlog {
 
     /// Adds the next frame.
     fn take(&mut self, mut item: Sequenced) {
-        let payload = std::mem::take(&mut item.frame.payload);
-        item.frame.payload = self.payloads.keep(payload);
+        if let Payloads::Own(..) = self.payloads {
+            item.frame.payload = self.payloads.keep(item.frame.payload);
+        }
         self.is_multitrack |= flv::is_multitrack(&item.frame);
         self.configs.note(&item.frame, &self.limits);
         let at_ms = self.clock.note(&item.frame);
@@ -472,48 +496,46 @@ impl Backlog {
         self.concluded = false;
         self.evict();
     }
-
-    /// Drops the frames that are too old, too many or [released](Self::release). Each push does that too.
-    pub fn evict(&mut self) {
-        let before = self.ring.len();
-        while self.ring.len() > 1 && (self.is_over() || self.is_stale()) {
-            let Some(old) = self.ring.pop_front() else {
-                return;
-            };
-            self.oldest = self.ring.front().map(|it| (it.item.at.seq, it.at_ms));
-            self.bytes -= cost(&old.item.frame);
-            self.video.forget(&old.item);
-            self.base.note(&old.item.frame, &self.limits);
-        }
-        // After the ring has dropped a whole GOP, it soon grows to its earlier length, so that length decides.
-        if self.ring.len() < before && self.ring.capacity() > 2 * before + 64 {
-            self.ring.shrink_to(before / 8 * 9 + 8);
-        }
-    }
-
-    /// Whether the backlog exceeds its limits.
-    fn is_over(&self) -> bool {
-        self.bytes > self.limits.bytes || self.ring.len() > self.limits.frames
-    }
-
-    /// Whether the oldest frame is older than it must be kept, and not needed for joins.
-    fn is_stale(&self) -> bool {
-        let (Some(tail), Some((_, tail_ms))) = (self.tail(), self.oldest) else {
-            return false;
-        };
-        let now = self.clock.now();
-        let needed = self
-            .video
-            .pinned
-            .is_some_and(|(seq, at_ms)| seq <= tail.seq && now - at_ms <= self.limits.join_ms);
-        let is_held = self.held.is_some_and(|held| held <= tail);
-        let is_old = now - tail_ms > self.limits.time_ms || Some(tail) < self.released;
-        is_old && !needed && !is_held
-    }
 }
 
 impl Default for Backlog {
     fn default() -> Self {
         Self::new(Limits::DEFAULT)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{FourCc, MediaTime};
+
+    use super::*;
+
+    #[test]
+    fn the_frames_after_a_position_are_returned_only_without_a_gap() {
+        let mut backlog = Backlog::new(Limits {
+            frames: 3,
+            ..Limits::DEFAULT
+        });
+        for time in 0..5 {
+            let frame = Frame {
+                kind: Kind::Audio,
+                class: Class::Audio,
+                slot: Slot(0),
+                codec: FourCc::NONE,
+                time: MediaTime(time),
+                payload: bytes::Bytes::new(),
+            };
+            backlog.append(Epoch(1), frame);
+        }
+        let after = |epoch, seq| {
+            let frames = backlog.after(Position {
+                epoch: Epoch(epoch),
+                seq,
+            })?;
+            Some(frames.map(|it| it.at.seq).collect::<Vec<_>>())
+        };
+        assert_eq!(after(1, 1), Some(vec![2, 3, 4]));
+        assert_eq!([after(1, 4), after(1, 9)], [Some(vec![]), Some(vec![])]);
+        assert_eq!([after(1, 0), after(0, 3), after(2, 3)], [None, None, None]);
     }
 }

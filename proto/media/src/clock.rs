@@ -43,14 +43,15 @@ impl Clock {
     /// Advances the clock by a frame, and returns the new time.
     pub(crate) fn note(&mut self, frame: &Frame) -> u64 {
         let has_media = self.audio.is_some() || self.video.is_some();
-        let first = self.first(frame.time);
         let progress = match frame.kind {
             Kind::Audio => &mut self.audio,
             Kind::Video => &mut self.video,
             Kind::Data if has_media => return self.now,
             Kind::Data => &mut self.data,
         };
-        let progress = progress.get_or_insert(first);
+        let Some(progress) = progress else {
+            return self.begin(frame);
+        };
         match frame.time.0.checked_sub(progress.time.0) {
             Some(step) => {
                 progress.at += if step < LEAP_MS { step } else { 0 };
@@ -60,6 +61,19 @@ impl Clock {
             None => progress.time = frame.time,
         }
         self.now = self.now.max(progress.at);
+        self.now
+    }
+
+    /// As [`Self::note`], for the first frame of its kind.
+    #[cold]
+    fn begin(&mut self, frame: &Frame) -> u64 {
+        let first = self.first(frame.time);
+        match frame.kind {
+            Kind::Audio => self.audio = Some(first),
+            Kind::Video => self.video = Some(first),
+            Kind::Data => self.data = Some(first),
+        }
+        self.now = self.now.max(first.at);
         self.now
     }
 

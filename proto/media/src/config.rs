@@ -48,12 +48,16 @@ impl Configs {
 
     /// Applies a frame: a `Config` replaces the one of its kind and slot, a `Clear` removes it,
     /// others change nothing.
+    #[inline]
     pub fn note(&mut self, frame: &Frame, limits: &Limits) {
-        let keep = match frame.class {
-            Class::Config => true,
-            Class::Clear => false,
-            Class::Key | Class::Delta | Class::Audio | Class::Data | Class::Cut => return,
-        };
+        if matches!(frame.class, Class::Config | Class::Clear) {
+            self.replace(frame, limits);
+        }
+    }
+
+    #[cold]
+    fn replace(&mut self, frame: &Frame, limits: &Limits) {
+        let keep = frame.class == Class::Config;
         let mut frames: Vec<Frame> = self
             .frames
             .iter()

@@ -51,7 +51,12 @@ impl Payloads {
 
 /// The payload in an allocation of its size. A message that was assembled from chunks has one already, and is not copied.
 fn exactly_sized(payload: Bytes) -> Bytes {
-    let bytes = Vec::from(payload);
+    // The conversion to a `Vec` moves a slice to the front of its buffer, which is wasted if the slice is then copied.
+    let bytes = match payload.try_into_mut() {
+        Ok(unique) if unique.capacity() == unique.len() => Vec::from(unique),
+        Ok(unique) => return Bytes::copy_from_slice(&unique),
+        Err(shared) => return Bytes::copy_from_slice(&shared),
+    };
     match bytes.capacity() == bytes.len() {
         true => bytes.into(),
         false => Bytes::copy_from_slice(&bytes),

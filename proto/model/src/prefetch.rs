@@ -81,7 +81,7 @@ impl Footprint {
 
     #[inline]
     fn for_each_line(&self, mut visit: impl FnMut(usize)) {
-        for &(block, mut mask) in &self.blocks {
+        for &(block, mut mask) in self.blocks.iter().take_while(|it| it.1 != 0) {
             while mask != 0 {
                 visit(block + mask.trailing_zeros() as usize * LINE);
                 mask &= mask - 1;

@@ -452,16 +452,10 @@ impl<T: Traces> Stream<T> {
         if !is_one || head.seq + 1 < behind.seq {
             return false;
         }
-        let missing = (last.seq + 1..=head.seq).map(|seq| {
-            state
-                .backlog
-                .get(Position { seq, ..head })
-                .cloned()
-                .map(Item::Frame)
-        });
-        let Some(missing) = missing.collect::<Option<Vec<_>>>() else {
+        let Some(missing) = state.backlog.after(last) else {
             return false;
         };
+        let missing: Vec<_> = missing.cloned().map(Item::Frame).collect();
         follower.share_payloads(true);
         if !missing.is_empty() {
             follower.push(missing, Vec::new(), 0, &(Arc::new(()) as _), now);
@@ -557,8 +551,12 @@ impl<T: Traces> State<T> {
     fn take_all(&mut self, items: impl Iterator<Item = Item>, now: Instant) -> Vec<Item> {
         self.backlog.prefetch();
         prefetch::value(&self.outputs[..]);
-        let mut taken = Vec::new();
+        let mut taken = Vec::with_capacity(items.size_hint().0);
         for item in items {
+            // A duplicate must not reach the clock or the parameter sets, which have seen later frames.
+            if matches!(&item, Item::Frame(frame) if self.has_had(frame.at)) {
+                continue;
+            }
             if self.ended.is_some() {
                 for config in self.configs_before(&item) {
                     taken.extend(self.take(config, now));
@@ -585,7 +583,7 @@ impl<T: Traces> State<T> {
         }
     }
 
-    /// Puts an item into the backlog; `None` if it is a duplicate or stale.
+    /// Puts an item into the backlog; `None` if it is stale.
     fn take(&mut self, item: Item, now: Instant) -> Option<Item> {
         match item {
             Item::InForce(at, mut frame) => {
@@ -597,9 +595,7 @@ impl<T: Traces> State<T> {
                 Some(Item::InForce(at, frame))
             }
             Item::Frame(Sequenced { at, mut frame }) => {
-                // A duplicate must not reach the clock or the parameter sets, which have seen later frames.
-                let is_old = Some(at) <= self.ended.max(self.backlog.head());
-                if is_old || !self.admits(at.epoch) {
+                if !self.admits(at.epoch) {
                     return None;
                 }
                 if at.epoch > self.backlog.epoch()
@@ -629,6 +625,11 @@ impl<T: Traces> State<T> {
                 }
             }
         }
+    }
+
+    fn has_had(&self, at: Position) -> bool {
+        let is_not_before = |last: Position| (at.epoch.0, at.seq) <= (last.epoch.0, last.seq);
+        self.backlog.head().is_some_and(is_not_before) || self.ended.is_some_and(is_not_before)
     }
 
     fn complete(&mut self, frame: &mut Frame) {

@@ -214,7 +214,10 @@ impl Cutter {
             open.layout.time.0 -= earlier;
             open.reached -= earlier;
         }
-        let cuts = self.cuts(&placed);
+        let cuts = match &self.open {
+            Some(open) if !self.ends_before(open, &placed) => Vec::new(),
+            Some(_) | None => self.cuts(&placed),
+        };
         if is_key {
             let before = self.key.replace(time).unwrap_or(time);
             self.apart_ms = self.apart_ms.max(time - before);
@@ -314,7 +317,8 @@ impl Cutter {
         }
     }
 
-    /// The cuts before a frame. There are several after a gap in all tracks.
+    /// The cuts before a frame that is not part of an open segment. There are several after a gap in all tracks.
+    #[cold]
     fn cuts(&mut self, placed: &Placed) -> Vec<Cut> {
         let mut cuts = Vec::new();
         let Some(mut open) = self.open else {
@@ -325,9 +329,6 @@ impl Cutter {
             }
             return cuts;
         };
-        if !self.ends_before(&open, placed) {
-            return cuts;
-        }
         while placed.position > open.layout.time.0 + open.cut.limit_ms() + CARRY_MS {
             let time = open.layout.time.0 + open.cut.limit_ms() / 1_000 * 1_000;
             cuts.push(self.cut(placed, time.max(open.reached + 1), true));
@@ -343,6 +344,7 @@ impl Cutter {
         let differs = |medium| self.tracks.differs(medium, !open.layout.is_settled);
         let is_unexpected = self
             .continued
+            .as_ref()
             .is_some_and(|it| Signature::differ(self.tracks.running_formats(), it.formats));
         if is_unexpected
             || differs(placed.medium)

@@ -42,15 +42,21 @@ pub(super) fn deliver(batch: v1::Frames, routes: &Routes, ends: &Ends) -> Result
             prefetch::value(&*route.debt);
         }
     }
-    let (mut frames, mut items) = (frames.into_iter().peekable(), Vec::new());
-    while let Some(id) = frames.peek().map(|frame| frame.id) {
+    let (mut frames, mut items) = (frames.into_iter(), Vec::new());
+    while let Some(id) = frames.as_slice().first().map(|frame| frame.id) {
         let route = routes
             .subscriptions
             .get(&id)
             .map(|it| (&it.stream, it.epoch, it.debt.clone()));
         items.clear();
         let mut bytes = 0;
-        while let Some(wire) = frames.next_if(|frame| frame.id == id) {
+        let run = frames
+            .as_slice()
+            .iter()
+            .take_while(|it| it.id == id)
+            .count();
+        items.reserve(run);
+        for wire in frames.by_ref().take(run) {
             bytes += wire.payload.len();
             let epoch = route
                 .as_ref()

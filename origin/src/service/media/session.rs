@@ -396,6 +396,7 @@ impl Session {
                 "the credit of publication {id}"
             )));
         }
+        arrivals.reserve(frames.len());
         for frame in frames {
             // The stream reads the header of each payload.
             prefetch::array(frame.payload.as_ptr(), 1);

@@ -44,25 +44,28 @@ impl Backlog {
     /// The next item for a reader. Constant time, no allocation.
     pub fn read(&self, cursor: &mut Cursor) -> Read<'_> {
         let run = *cursor.run.get_or_insert(self.run);
+        if let State::Following { next } = &mut cursor.state {
+            if let Some(entry) = self.entry(*next) {
+                next.seq += 1;
+                return Read::Frame(&entry.item);
+            }
+            if self.will_have(*next) {
+                return Read::Pending;
+            }
+            cursor.state = State::Seeking {
+                next: Some(*next),
+                how: Seek::Resume,
+            };
+        }
+        self.read_joining(cursor, run)
+    }
+
+    /// The next item for a reader that seeks or joins. Inlined, its preparations would slow every other read.
+    #[inline(never)]
+    fn read_joining(&self, cursor: &mut Cursor, run: u64) -> Read<'_> {
         loop {
             match cursor.state {
-                State::Following { next } => {
-                    if let Some(entry) = self.entry(next) {
-                        let following = Position {
-                            seq: next.seq + 1,
-                            ..next
-                        };
-                        cursor.state = State::Following { next: following };
-                        return Read::Frame(&entry.item);
-                    }
-                    if self.will_have(next) {
-                        return Read::Pending;
-                    }
-                    cursor.state = State::Seeking {
-                        next: Some(next),
-                        how: Seek::Resume,
-                    };
-                }
+                State::Following { .. } => return self.read(cursor),
                 State::Joining { from, at, given } => {
                     let Some((configs, time)) = self.pinned(from, at, run) else {
                         cursor.state = State::Seeking {
@@ -225,6 +228,7 @@ impl Backlog {
 impl Cursor {
     /// Whether the reader follows the stream and has read its newest frame. A read would then change nothing.
     #[must_use]
+    #[inline]
     pub fn is_caught_up(&self, backlog: &Backlog) -> bool {
         matches!(self.state, State::Following { next } if backlog.will_have(next))
     }

@@ -33,15 +33,14 @@ impl<T: Traces> LocalStream for Stream<T> {
         if !is_live || !has_room || traced > Some(last) {
             return false;
         }
-        let missing =
-            (last.seq + 1..newest.seq + 1).map(|seq| replay.get(Position { seq, ..last }));
-        let bytes = missing
-            .clone()
-            .map(|it| Some(it?.frame.payload.len() as u64));
-        if bytes.sum::<Option<u64>>().is_none_or(|it| it > LOCAL_BYTES) {
+        let Some(missing) = replay.after(last) else {
+            return false;
+        };
+        let bytes = missing.clone().map(|it| it.frame.payload.len() as u64);
+        if bytes.sum::<u64>() > LOCAL_BYTES {
             return false;
         }
-        let items = missing.flatten().cloned().map(Item::Frame);
+        let items = missing.map(|it| Item::Frame(it.clone()));
         let taken = state.take_all(items, now);
         self.pass_on(
             &state,

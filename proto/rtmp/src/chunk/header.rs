@@ -160,13 +160,19 @@ pub(super) fn put_full(
     type_id: u8,
     stream: u32,
 ) {
-    put_basic(out, Format::Full, chunk_stream);
-    let mut fields = [0; 11];
+    let mut header = [low_byte(chunk_stream); 12];
+    let fields = &mut header[1..];
     fields[..3].copy_from_slice(&time.min(EXTENDED).to_be_bytes()[1..]);
     fields[3..6].copy_from_slice(&(len as u64).to_be_bytes()[5..]);
     fields[6] = type_id;
     fields[7..].copy_from_slice(&stream.to_le_bytes());
-    out.put_slice(&fields);
+    if chunk_stream < 64 {
+        // With format 0, the basic header is the number of the chunk stream.
+        out.put_slice(&header);
+    } else {
+        put_basic(out, Format::Full, chunk_stream);
+        out.put_slice(fields);
+    }
     if time >= EXTENDED {
         out.put_u32(time);
     }

@@ -68,7 +68,7 @@ pub fn image(
         if index > 0 {
             put_continuation(out, head.chunk_stream, time);
         }
-        out.put_slice(part);
+        out.extend_from_slice(part);
     }
 }
 

@@ -113,7 +113,8 @@ impl Clock {
         now_ms: Option<u64>,
     ) -> bool {
         if medium == Medium::Video {
-            return self.close_jump(medium, frame.time, now_ms);
+            return !self.is_steady(medium, frame.time)
+                && self.close_jump(medium, frame.time, now_ms);
         }
         let before = self.mapping.offsets[medium];
         let newest = |medium| self.track(medium).map(|it| it.last);
@@ -123,9 +124,24 @@ impl Clock {
             self.mapping.offsets[medium] = time.wrapping_sub(frame.time.0).cast_signed();
         } else {
             self.mapping.offsets[medium] = self.moving.take().unwrap_or(before);
-            self.close_jump(medium, frame.time, now_ms);
+            if !self.is_steady(medium, frame.time) {
+                self.close_jump(medium, frame.time, now_ms);
+            }
         }
         self.mapping.offsets[medium] != before
+    }
+
+    /// Whether a frame closely follows the one before, on a clock that both tracks share. [`Self::close_jump`] would change nothing.
+    #[inline]
+    fn is_steady(&self, medium: Medium, time: MediaTime) -> bool {
+        let offset = self.mapping.offsets[medium];
+        let step = |own: &Progress| time.0.checked_add_signed(offset)?.checked_sub(own.stamped);
+        offset == self.mapping.offsets[medium.other()]
+            && self.former[medium].is_none()
+            && self
+                .track(medium)
+                .and_then(step)
+                .is_some_and(|it| it <= PAUSE_MS)
     }
 
     /// Closes the jump before a frame, if there is one. Returns whether the mapping has changed.
@@ -244,5 +260,34 @@ fn is_gap(
     match own.is_dense() {
         true => excess <= GAP_MS,
         false => excess <= SPARSE_GAP_MS,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig { rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+        #[test]
+        fn closing_a_jump_changes_nothing_for_a_steady_frame(
+            steps in prop::collection::vec((any::<bool>(), prop_oneof![8 => 0_i64..60, 2 => -3_000_i64..3_000, 1 => -90_000_i64..90_000]), 0..200),
+        ) {
+            let (mut clock, mut times, mut steady) = (Clock::default(), Both([20_000_000_u64; 2]), 0);
+            for ((is_video, step), count) in [(true, 33); 2].into_iter().chain(steps).zip(0..) {
+                let medium = if is_video { Medium::Video } else { Medium::Audio };
+                times[medium] = times[medium].saturating_add_signed(step);
+                let (time, now_ms) = (MediaTime(times[medium]), Some(count * 15));
+                let is_steady = clock.is_steady(medium, time);
+                let is_shifted = clock.close_jump(medium, time, now_ms);
+                prop_assert!(!is_steady || !is_shifted && clock.former[medium].is_none());
+                steady += usize::from(is_steady);
+                clock.place(medium, time, now_ms);
+            }
+            prop_assert!(steady > 0);
+        }
     }
 }

@@ -69,6 +69,7 @@ impl Tracks {
         Some(medium)
     }
 
+    #[cold]
     fn configure(&mut self, frame: &Frame) {
         let is_same = |it: &Frame| it.slot == frame.slot && it.payload == frame.payload;
         if self.configs.frames().iter().any(is_same) {
@@ -211,9 +212,13 @@ impl Main {
 
     /// Renews the description. Some codecs need `first`, a key frame or an audio frame, for that.
     fn describe(&mut self, configs: &[Frame], medium: Medium, first: Option<&Frame>) {
-        if !self.is_stale {
-            return;
+        if self.is_stale {
+            self.renew(configs, medium, first);
         }
+    }
+
+    #[cold]
+    fn renew(&mut self, configs: &[Frame], medium: Medium, first: Option<&Frame>) {
         let id = self.id.unwrap_or_default();
         let description = Track::of(configs, (medium.kind(), id), first);
         if description.is_some() || first.is_some() {

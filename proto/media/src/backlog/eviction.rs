@@ -1,0 +1,84 @@
+//! Drops the oldest frames of a backlog.
+
+use std::cmp::Ordering;
+
+use model::{Class, Position};
+
+use super::{Backlog, Entry};
+use crate::limits::cost;
+
+/// Decides which frames need not be kept. A backlog drops a whole GOP at once, and computes these bounds only once for it.
+struct Expiry {
+    /// Frames with smaller numbers are released.
+    released_before: u64,
+    /// Frames that were pushed earlier are too old.
+    old_before_ms: u64,
+    /// Frames from this number on are held, or needed for joins.
+    kept_from: u64,
+}
+
+impl Expiry {
+    const fn includes(&self, seq: u64, at_ms: u64) -> bool {
+        (seq < self.released_before || at_ms < self.old_before_ms) && seq < self.kept_from
+    }
+}
+
+impl Backlog {
+    /// Drops the frames that are too old, too many or [released](Self::release). Each push does that too.
+    #[inline]
+    pub fn evict(&mut self) {
+        let is_expired = |(seq, at_ms)| self.expiry().includes(seq, at_ms);
+        if self.ring.len() > 1 && (self.is_over() || self.oldest.is_some_and(is_expired)) {
+            self.drop_old_frames();
+        }
+    }
+
+    /// Inlined, the preparations of this loop would slow each push that drops nothing.
+    #[inline(never)]
+    fn drop_old_frames(&mut self) {
+        let (before, mut expiry) = (self.ring.len(), self.expiry());
+        while self.ring.len() > 1
+            && let Some(Entry { item, at_ms }) = self.ring.front()
+            && (expiry.includes(item.at.seq, *at_ms) || self.is_over())
+        {
+            self.bytes -= cost(&item.frame);
+            self.base.note(&item.frame, &self.limits);
+            self.video.forget(item);
+            if item.frame.class == Class::Key {
+                // The join point may have changed.
+                expiry = self.expiry();
+            }
+            self.ring.pop_front();
+        }
+        self.oldest = self.ring.front().map(|it| (it.item.at.seq, it.at_ms));
+        // After the ring has dropped a whole GOP, it soon grows to its earlier length, so that length decides.
+        if self.ring.capacity() > 2 * before + 64 {
+            self.ring.shrink_to(before / 8 * 9 + 8);
+        }
+    }
+
+    /// Whether the backlog exceeds its limits.
+    #[inline]
+    fn is_over(&self) -> bool {
+        self.bytes > self.limits.bytes || self.ring.len() > self.limits.frames
+    }
+
+    #[inline]
+    fn expiry(&self) -> Expiry {
+        let number = |at: Position| match at.epoch.cmp(&self.epoch) {
+            Ordering::Less => 0,
+            Ordering::Equal => at.seq,
+            Ordering::Greater => u64::MAX,
+        };
+        let now = self.clock.now();
+        let join_point = match self.video.pinned {
+            Some((seq, at_ms)) if now - at_ms <= self.limits.join_ms => seq,
+            Some(_) | None => u64::MAX,
+        };
+        Expiry {
+            released_before: self.released.map_or(0, number),
+            old_before_ms: now.saturating_sub(self.limits.time_ms),
+            kept_from: self.held.map_or(u64::MAX, number).min(join_point),
+        }
+    }
+}
