@@ -13,6 +13,9 @@ use tokio_rustls::server::TlsStream;
 /// The most bytes that are held back: two full frames. With the next frame, they stay below the 64 KiB that rustls buffers.
 const HELD_MAX: usize = 40 * 1024;
 
+/// A shorter write at the beginning of a poll is usually a whole response. Holding it back would only cost another poll.
+const FIRST_HELD_MIN: usize = 15 * 1024;
+
 /// A TLS connection that carries HTTP/2.
 pub(super) struct Corked<T> {
     tls: Box<TlsStream<T>>,
@@ -20,6 +23,8 @@ pub(super) struct Corked<T> {
     unflushed: usize,
     /// Whether the last write was held back.
     skips_flush: bool,
+    /// Whether there was a write since the last read. `h2` begins each poll with a read.
+    has_written: bool,
 }
 
 impl<T> Corked<T> {
@@ -28,6 +33,7 @@ impl<T> Corked<T> {
             tls,
             unflushed: 0,
             skips_flush: false,
+            has_written: false,
         }
     }
 }
@@ -38,6 +44,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncRead for Corked<T> {
         cx: &mut Context<'_>,
         into: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.has_written = false;
         Pin::new(&mut self.tls).poll_read(cx, into)
     }
 }
@@ -58,8 +65,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Corked<T> {
     ) -> Poll<io::Result<usize>> {
         let len = from.iter().map(|it| it.len()).sum();
         self.unflushed = self.unflushed.saturating_add(len);
+        let may_continue = std::mem::replace(&mut self.has_written, true) || len >= FIRST_HELD_MIN;
         // `h2` writes a DATA frame as two slices, header and payload, and all other frames as one.
-        self.skips_flush = from.len() > 1 && self.unflushed <= HELD_MAX;
+        self.skips_flush = from.len() > 1 && may_continue && self.unflushed <= HELD_MAX;
         if self.skips_flush
             && let taken @ 1.. = self.tls.get_mut().1.writer().write_vectored(from)?
         {
@@ -113,7 +121,8 @@ mod tests {
         let data = [IoSlice::new(&[0; 9]), IoSlice::new(&payload)];
         let (data, other, nothing) = (&data[..], &data[..1], &data[..0]);
         let mut arrived = Vec::new();
-        for frame in [data, data, data, data, other, data, nothing] {
+        let short = &[data[0], IoSlice::new(&payload[..991])][..];
+        for frame in [short, data, data, data, data, other, short, nothing] {
             if !frame.is_empty() {
                 assert_ne!(server.write_vectored(frame).await.unwrap(), 0);
             }
@@ -123,6 +132,6 @@ mod tests {
             assert!(all.now_or_never().is_none());
             arrived.push(bytes.len());
         }
-        assert_eq!(arrived, [0, 0, 48_000, 0, 16_009, 0, 16_000]);
+        assert_eq!(arrived, [1_000, 0, 0, 48_000, 0, 16_009, 0, 1_000]);
     }
 }
