@@ -193,12 +193,13 @@ impl Ingest {
         if let Some(meter) = &mut self.meter {
             meter.count(bytes, now_micros)?;
         }
-        let stamps = self
-            .cutter
-            .as_mut()
-            .map(|it| stamp(it, &mut frame, now_micros / 1000));
-        for stamp in stamps.into_iter().flatten() {
-            self.publisher.push(stamp, now_micros);
+        if let Some(cutter) = &mut self.cutter
+            && let stamps = stamp(cutter, &mut frame, now_micros / 1000)
+            && !stamps.is_empty()
+        {
+            for stamp in stamps {
+                self.publisher.push(stamp, now_micros);
+            }
         }
         if let Some(at) = self.publisher.push(frame, now_micros)
             && class == Class::Key

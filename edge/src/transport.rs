@@ -429,6 +429,9 @@ impl Transport {
         let pages = outbox.pages();
         let written = match pages.and_then(|(pages, len)| socket.send_pages(pages, len)) {
             Some(sent) => sent,
+            None if let Some(bytes) = outbox.only_piece() => {
+                socket.write(cx, &[IoSlice::new(bytes)])?
+            }
             None => {
                 let mut slices = [IoSlice::new(&[]); WRITE_SLICES];
                 let count = outbox.slices(&mut slices);

@@ -17,6 +17,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use fnv::FnvHashMap;
 use model::{StreamKey, prefetch};
 use node::budget::{Payer, Short};
 use node::moderation;
@@ -107,7 +108,7 @@ pub(crate) struct Viewers {
     mailbox: Arc<dyn Mailbox<Event>>,
     metrics: Rc<ShardMetrics>,
     by_key: RefCell<HashMap<StreamKey, Rc<WatchedStream>>>,
-    by_watch: RefCell<HashMap<WatchId, Rc<WatchedStream>>>,
+    by_watch: RefCell<FnvHashMap<WatchId, Rc<WatchedStream>>>,
     last_watch: Cell<u64>,
     /// Streams with frames that viewers have not been written.
     due: RefCell<Vec<Rc<WatchedStream>>>,

@@ -1,7 +1,7 @@
 //! An RTMP client: its transport, its session, and what it publishes, plays and shares.
 //!
 //! The client's task sleeps until its socket has input or, after it was full, room, or until a deadline.
-//! Media is written by the shard ([`Viewer::flush`]) without waking the task.
+//! The shard writes media ([`Viewer::flush`]) and reads paused encoders ([`read_paused`]) without waking the task.
 
 mod access;
 mod adapter;
@@ -12,6 +12,7 @@ mod figures;
 mod footprint;
 mod objects;
 mod pace;
+mod pauses;
 mod publishing;
 mod reading;
 mod recorded;
@@ -28,11 +29,13 @@ use std::time::{Duration, Instant};
 
 use ::access::Peer;
 use ledger::replica::SubscriberId;
+use relay::earliest;
 use session::Notice;
 use tracing::debug;
 
 pub(crate) use self::figures::{ClientsReport, millis};
 pub(crate) use self::objects::EncodedUpdate;
+pub(crate) use self::pauses::{Paused, read_paused};
 use self::state::{Ending, Role, State};
 use crate::cluster::replica::Request;
 use crate::egress::viewers::{SourceChange, Viewer, WatchedStream};
@@ -92,19 +95,12 @@ pub(crate) async fn run(client: &Rc<Client>) {
 
 async fn serve(client: &Rc<Client>) {
     let mut turns = 0_u32;
-    // Kept from turn to turn: most turns do not change what is due first.
-    let timer = tokio::time::sleep(IDLE);
-    tokio::pin!(timer);
     loop {
         client.pump(None);
         if client.is_over() {
             break;
         }
-        if let Some(deadline) = client.deadline().map(tokio::time::Instant::from)
-            && deadline != timer.deadline()
-        {
-            timer.as_mut().reset(deadline);
-        }
+        client.set_timer();
         tokio::select! {
             biased;
             () = client.wake.notified() => {}
@@ -123,9 +119,9 @@ async fn serve(client: &Rc<Client>) {
                     tokio::task::yield_now().await;
                 }
             }
-            () = &mut timer => {
+            () = std::future::poll_fn(|cx| client.state.borrow_mut().timer.as_mut().poll(cx)) => {
                 client.handle_timeout();
-                timer.as_mut().reset(tokio::time::Instant::now() + IDLE);
+                client.state.borrow_mut().timer.as_mut().reset(tokio::time::Instant::now() + IDLE);
             }
         }
     }
@@ -214,14 +210,17 @@ impl Client {
                 return Poll::Ready(());
             }
         }
+        self.poll_input(Some(cx), has_turn)
+    }
+
+    /// Reads once, if the session may take more, and acts on the input. See [`State::poll_read`] for the arguments.
+    fn poll_input(self: &Rc<Self>, cx: Option<&mut task::Context<'_>>, has_turn: bool) -> Poll<()> {
         if !self.state.borrow().wants_input() {
             return Poll::Pending;
         }
         let mut buffer = self.context.read_buffer.borrow_mut();
         let mut state = self.state.borrow_mut();
-        let Poll::Ready(outcome) = state.poll_read(cx, &mut buffer, has_turn) else {
-            return Poll::Pending;
-        };
+        let outcome = task::ready!(state.poll_read(self, cx, &mut buffer, has_turn));
         let (read, now) = (*outcome.as_ref().unwrap_or(&0), Instant::now());
         match outcome {
             Ok(0) => state.end(Ending::Broken("closed by the client".into())),
@@ -314,6 +313,16 @@ impl Client {
         state.settle(self, now);
     }
 
+    /// Moves the timer of the client's task to the next deadline. The task need not run for this.
+    fn set_timer(&self) {
+        if let Some(deadline) = self.deadline().map(tokio::time::Instant::from) {
+            let timer = &mut self.state.borrow_mut().timer;
+            if deadline != timer.deadline() {
+                timer.as_mut().reset(deadline);
+            }
+        }
+    }
+
     /// When [`Self::handle_timeout`] is due.
     fn deadline(&self) -> Option<Instant> {
         let state = self.state.borrow();
@@ -323,17 +332,18 @@ impl Client {
             Role::Playing(_) | Role::Recorded(_) => None,
         });
         let write_wait = self.context.settings.objects.write_wait;
-        publishes
-            .chain((!state.transport.is_open()).then(|| state.opened + HANDSHAKE_TIMEOUT))
-            .chain(state.stalled.map(|since| since + WRITE_STALL))
-            .chain(state.ended.map(|at| at + CLOSE_TIMEOUT))
-            .chain(state.objects.deadline(write_wait))
-            .chain(state.spans.deadline())
-            .chain(state.waiting.deadline())
-            .chain(state.session.deadline())
-            .chain(state.pace.deadline())
-            .chain(state.grants.watched.review_at())
-            .min()
+        let own = earliest([
+            (!state.transport.is_open()).then(|| state.opened + HANDSHAKE_TIMEOUT),
+            state.stalled.map(|since| since + WRITE_STALL),
+            state.ended.map(|at| at + CLOSE_TIMEOUT),
+            state.objects.deadline(write_wait),
+            state.spans.deadline(),
+            state.waiting.deadline(),
+            state.session.deadline(),
+            state.pace.deadline(),
+            state.grants.watched.review_at(),
+        ]);
+        publishes.fold(own, |first, at| earliest([first, Some(at)]))
     }
 
     fn is_over(&self) -> bool {

@@ -11,6 +11,7 @@ use bytes::BytesMut;
 use model::SessionId;
 use relay::PublicationId;
 
+use super::client::Paused;
 use super::strangers::Strangers;
 use crate::access::Gate;
 use crate::cluster::apps::Apps;
@@ -79,6 +80,7 @@ pub(crate) struct Context {
     pub(crate) is_closing: Cell<bool>,
     /// Input of clients who may not publish.
     pub(super) strangers: Strangers,
+    pub(super) paused: Paused,
     numbers: Numbers,
     random: RandomState,
     /// The client of each publish.
@@ -106,6 +108,7 @@ impl Context {
             is_draining: Cell::new(false),
             is_closing: Cell::new(false),
             strangers: Strangers::default(),
+            paused: Paused::default(),
             numbers: Numbers::new(shard),
             random: RandomState::new(),
             publishers: RefCell::default(),

@@ -99,7 +99,14 @@ pub(crate) fn start(
         }
         local.spawn_local(shard.clone().follow_access());
         local.spawn_local(shard.clone().make_room());
-        local.block_on(&runtime, shard.run(events));
+        local.block_on(&runtime, async move {
+            // Encoders are first, so that their frames reach the viewers in the same poll.
+            tokio::select! {
+                biased;
+                never = client::read_paused(&shard.context.paused) => match never {},
+                () = shard.clone().run(events) => {}
+            }
+        });
         drop(local);
         drop(alive);
     })

@@ -83,6 +83,12 @@ impl Outbox {
         Some((front.open_pages()?, front.bytes.len()))
     }
 
+    /// The queued bytes, if they are in one piece.
+    pub(super) fn only_piece(&self) -> Option<&[u8]> {
+        let only = self.queue.front().filter(|_| self.queue.len() == 1)?;
+        Some(&only.bytes)
+    }
+
     /// Fills `slices` from the front of the queue, for one vectored write. Returns how many. They end
     /// before later bytes that can be sent from a file.
     pub(super) fn slices<'a>(&'a self, slices: &mut [IoSlice<'a>; WRITE_SLICES]) -> usize {

@@ -68,6 +68,7 @@
 //! The crate knows no sockets, no wire format and no telemetry: [`Traces`] names what the shell
 //! attaches to streams and frames.
 
+mod deadline;
 pub mod limits;
 pub mod link;
 pub mod logs;
@@ -81,6 +82,7 @@ pub mod stream;
 pub mod tap;
 pub mod telemetry;
 
+pub use deadline::earliest;
 pub use link::{LinkId, OnLink, Parting, Reason, Recording, Vacancy};
 pub use placement::Placement;
 pub use publication::{Health, Priority, PublicationId, Tail, ToPlacement, ToPublisher};

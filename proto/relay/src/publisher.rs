@@ -400,7 +400,7 @@ impl<U: Uplink> Publisher<U> {
             self.liveness.deadline(),
             self.feed.deadline(),
         ];
-        due.into_iter().flatten().min()
+        crate::earliest(due)
     }
 
     /// Does what is due. A client that is not read cannot give a sign of life, so it counts as alive.

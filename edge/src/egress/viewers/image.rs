@@ -68,11 +68,6 @@ fn encode(frame: &Frame, time: MediaTime, shape: Shape, out: &mut BytesMut) {
     };
     let kind = message_kind(frame.kind);
     let time = time.wire();
-    out.reserve(rtmp::chunk::image_len(
-        time,
-        frame.payload.len(),
-        chunk_size,
-    ));
     rtmp::chunk::image(kind, stream, time, &frame.payload, chunk_size, out);
 }
 

@@ -429,6 +429,17 @@ impl Play {
         (begins > last && is_due).then_some(0)
     }
 
+    /// Whether this is a plain live play that has read the newest frame. Releases the frames that the play has read.
+    pub(crate) fn is_caught_up(&mut self) -> bool {
+        let (store, cursor) = (self.stream.store.borrow(), self.view.cursor());
+        let is_plain = self.before.is_none() && self.recording.is_none();
+        let is_caught_up = is_plain && cursor.is_caught_up(&store.backlog);
+        if is_caught_up {
+            store.bookmarks.advance(&mut self.bookmark, cursor);
+        }
+        is_caught_up
+    }
+
     /// The next bytes for a byte stream.
     fn next_image(&mut self, to: &ByteStream) -> Found<Chunks> {
         if !self.may_read() {

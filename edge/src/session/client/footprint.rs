@@ -19,7 +19,7 @@ impl Client {
                 into.add(self);
                 into.add_first(&state.streams);
                 state.transport.reading_footprint(into);
-                state.pauses.timer.iter().for_each(|it| into.add(&**it));
+                into.add(&*state.timer);
                 state.session.footprint(into);
                 publish.publication.ingest.footprint(into);
             }

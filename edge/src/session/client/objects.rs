@@ -441,7 +441,8 @@ impl State {
 
     /// Sends merged updates while there is room.
     pub(super) fn flush_objects(&mut self) {
-        while self.transport.queued() < OBJECTS_HIGH_WATER
+        while !self.objects.behind.is_empty()
+            && self.transport.queued() < OBJECTS_HIGH_WATER
             && let Some((name, mut behind)) = self.objects.behind.pop_first()
         {
             let mut positions = behind.take_positions().into_iter();

@@ -79,11 +79,20 @@ impl State {
         }
     }
 
-    /// The client sent a frame of a publish.
-    ///
-    /// # Errors
-    /// It may not go on: it sends more than it may.
-    pub(super) fn push_frame(&mut self, stream: StreamId, frame: Frame) -> Result<(), Fault> {
+    /// Takes a frame of a publish. Disconnects the client if it sends more than it may.
+    pub(super) fn take_frame(
+        &mut self,
+        own: &Rc<Client>,
+        stream: StreamId,
+        frame: Frame,
+        now: Instant,
+    ) {
+        if let Err(fault) = self.push_frame(stream, frame) {
+            self.expel(own, fault, now);
+        }
+    }
+
+    fn push_frame(&mut self, stream: StreamId, frame: Frame) -> Result<(), Fault> {
         let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) else {
             return Ok(());
         };
@@ -121,17 +130,21 @@ impl State {
     }
 
     fn each_publish(&mut self, own: &Rc<Client>, now: Instant, act: impl Fn(&mut Ingest)) {
-        let mut next = self.streams.keys().next().copied();
+        let mut next = self.streams.first_key_value().map(|(first, _)| *first);
         while let Some(stream) = next {
             if let Some(Role::Publishing(publish)) = self.streams.get_mut(&stream) {
                 act(&mut publish.publication.ingest);
                 own.drive_publication(self, stream, now);
             }
-            let mut later = self.streams.range(StreamId(stream.0.saturating_add(1))..);
-            next = later
-                .next()
-                .map(|(stream, _)| *stream)
-                .filter(|it| *it > stream);
+            if self
+                .streams
+                .last_key_value()
+                .is_none_or(|(last, _)| *last <= stream)
+            {
+                return;
+            }
+            let mut later = self.streams.range(StreamId(stream.0 + 1)..);
+            next = later.next().map(|(stream, _)| *stream);
         }
     }
 

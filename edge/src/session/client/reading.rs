@@ -2,16 +2,17 @@
 //! [`relay::publisher::Publisher::pause_reading`].
 
 use std::io;
-use std::pin::Pin;
+use std::rc::Rc;
 use std::sync::OnceLock;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
 use node::moderation;
-use tokio::time::{Sleep, sleep_until};
 
+use super::Client;
 use super::state::{Ending, Role, State};
+use crate::ingest::Ingest;
 use crate::session::strangers::{SMALL_READ, Strangers};
 use crate::transport::Transport;
 
@@ -24,16 +25,16 @@ const GRID: Duration = Duration::from_millis(20);
 /// The pauses between the reads of a client.
 #[derive(Default)]
 pub(super) struct Pauses {
-    /// The timer of the current pause. It is reused for a run of pauses, which ends when the client's task waits for the socket.
-    pub(super) timer: Option<Pin<Box<Sleep>>>,
-    /// The number of pauses in this run, and in the one before.
+    /// Whether the client is among the shard's [`Paused`](super::Paused).
+    pub(super) is_paused: bool,
+    /// The number of pauses in this run, and in the one before. A run ends when the client's task waits for the socket.
     run: u8,
     last_run: u8,
 }
 
 impl Pauses {
     fn end_run(&mut self) {
-        if self.timer.take().is_some() {
+        if self.run > 0 {
             self.last_run = std::mem::take(&mut self.run);
         }
     }
@@ -50,31 +51,36 @@ fn on_grid(now: Instant, until: Instant) -> Instant {
 
 impl State {
     /// As [`Transport::poll_read`], but pending during a pause. Unless the client publishes or
-    /// [has the turn](Strangers::turn), only a little is read.
+    /// [has the turn](Strangers::turn), only a little is read. Without a context, only an encoder between two pauses is read.
     pub(super) fn poll_read(
         &mut self,
-        cx: &mut Context<'_>,
+        own: &Rc<Client>,
+        cx: Option<&mut Context<'_>>,
         buffer: &mut BytesMut,
         has_turn: bool,
     ) -> Poll<io::Result<usize>> {
-        if !has_turn && !self.is_publisher() {
-            let read = ready!(self.transport.poll_read(Some(cx), buffer, SMALL_READ))?;
-            self.awaits_turn = read == SMALL_READ;
-            return Poll::Ready(Ok(read));
+        if self.pauses.is_paused {
+            return Poll::Pending;
         }
-        if let Some(pause) = &mut self.pauses.timer {
-            ready!(pause.as_mut().poll(cx));
-        }
-        let may_pause = (moderation::is_busy() || self.is_unwatched()) && self.is_encoder();
-        if may_pause || self.pauses.timer.is_some() {
+        let may_pause = self
+            .encoder()
+            .is_some_and(|it| moderation::is_busy() || it.is_unwatched());
+        let is_limited = !may_pause && !has_turn && !self.is_publisher();
+        if may_pause || !is_limited && self.pauses.run > 0 {
             // Without the task's waker, so that sound does not wake it during the pause.
             let read = self.transport.poll_read(None, buffer, usize::MAX);
             if read.is_ready() {
                 return read;
             }
-            ready!(self.poll_pause(may_pause, cx))?;
+            ready!(self.poll_pause(own, may_pause))?;
         }
-        self.transport.poll_read(Some(cx), buffer, usize::MAX)
+        if cx.is_none() {
+            return Poll::Pending;
+        }
+        let most = if is_limited { SMALL_READ } else { usize::MAX };
+        let read = ready!(self.transport.poll_read(cx, buffer, most))?;
+        self.awaits_turn = read == most;
+        Poll::Ready(Ok(read))
     }
 
     /// Counts the input that is held for a client who may not publish, after `read` more bytes.
@@ -121,22 +127,20 @@ impl State {
             .any(|role| matches!(role, Role::Publishing(_)))
     }
 
-    fn is_unwatched(&self) -> bool {
-        let first = self.streams.values().next();
-        matches!(first, Some(Role::Publishing(it)) if it.publication.ingest.is_unwatched())
-    }
-
-    /// Whether the client only publishes one stream: it makes no calls and no writes that a pause would delay.
-    fn is_encoder(&self) -> bool {
-        self.streams.len() == 1
-            && matches!(self.streams.values().next(), Some(Role::Publishing(_)))
+    /// The client's publish, if the client does nothing else: it makes no calls and no writes that a pause would delay.
+    fn encoder(&self) -> Option<&Ingest> {
+        let (_, Role::Publishing(publish)) = self.streams.first_key_value()? else {
+            return None;
+        };
+        let only_publishes = self.streams.len() == 1
             && matches!(self.transport, Transport::Bytes(_))
             && !self.objects.is_known()
-            && !self.application.is_some()
+            && !self.application.is_some();
+        only_publishes.then_some(&publish.publication.ingest)
     }
 
     /// The socket is empty. Pending if a pause begins.
-    fn poll_pause(&mut self, may_pause: bool, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    fn poll_pause(&mut self, own: &Rc<Client>, may_pause: bool) -> Poll<io::Result<()>> {
         let (mut until, now) = (None, Instant::now());
         for role in self.streams.values_mut() {
             if let Role::Publishing(publish) = role {
@@ -148,7 +152,9 @@ impl State {
             return Poll::Ready(Ok(()));
         };
         // A heavily loaded shard does not align pauses: the burst of reads would delay the streams that have viewers.
-        if self.is_unwatched() && moderation::present_rest() < moderation::REST_MAX / 2 {
+        if self.encoder().is_some_and(Ingest::is_unwatched)
+            && moderation::present_rest() < moderation::REST_MAX / 2
+        {
             until = on_grid(now, until);
         }
         let pauses = &mut self.pauses;
@@ -156,9 +162,9 @@ impl State {
         if pauses.run.max(pauses.last_run) >= LONG_RUN {
             self.transport.ignore_input()?;
         }
-        let timer = (pauses.timer).get_or_insert_with(|| Box::pin(sleep_until(until.into())));
-        timer.as_mut().reset(until.into());
-        timer.as_mut().poll(cx).map(Ok)
+        pauses.is_paused = true;
+        own.context.paused.insert(own, until);
+        Poll::Pending
     }
 }
 

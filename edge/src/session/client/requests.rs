@@ -83,11 +83,7 @@ impl State {
                 };
                 self.admit_play(own, about, key, window, now);
             }
-            Event::Frame { stream, frame } => {
-                if let Err(fault) = self.push_frame(stream, frame) {
-                    self.expel(own, fault, now);
-                }
-            }
+            Event::Frame { stream, frame } => self.take_frame(own, stream, frame, now),
             Event::Playback { stream, change } => self.change_playback(own, stream, change),
             Event::Finished { stream } => {
                 self.grants.withdraw(stream);

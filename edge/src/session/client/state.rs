@@ -1,12 +1,14 @@
 //! The state of a client: its transport and session, and what its message streams do.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Instant;
 
 use node::telemetry::frames::wall_micros;
 use rtmp::StreamId;
 use session::{CloseReason, Event, Notice, Output, Refusal, Reply, RequestId, ServerSession};
+use tokio::time::{Sleep, sleep};
 use tracing::info;
 
 use super::Client;
@@ -29,6 +31,8 @@ use crate::transport::Transport;
 pub(crate) struct State {
     pub(super) transport: Transport,
     pub(super) pauses: Pauses,
+    /// Wakes the client's task at its next deadline.
+    pub(super) timer: Pin<Box<Sleep>>,
     /// The client has more input than it may send without a turn.
     pub(super) awaits_turn: bool,
     pub(super) session: ServerSession,
@@ -98,6 +102,7 @@ impl State {
         Self {
             transport,
             pauses: Pauses::default(),
+            timer: Box::pin(sleep(super::IDLE)),
             awaits_turn: false,
             session: ServerSession::new(setup, now),
             streams: BTreeMap::new(),
@@ -178,6 +183,10 @@ impl State {
         while let Some(output) = self.session.poll_output() {
             match output {
                 Output::Message(message) => self.transport.write_message(&message),
+                // Most events are frames, and a call of the large `handle_event` is costly.
+                Output::Event(Event::Frame { stream, frame }) => {
+                    self.take_frame(own, stream, frame, now);
+                }
                 Output::Event(event) => self.handle_event(own, event, now),
             }
         }
@@ -228,7 +237,15 @@ impl State {
             None => &[],
         };
         for stream in turns {
-            while self.write_in_pace(own, *stream) {}
+            while !self.is_caught_up(*stream) && self.write_in_pace(own, *stream) {}
+        }
+    }
+
+    /// A quick check for the usual case in which [`Self::write_in_pace`] would find nothing.
+    fn is_caught_up(&mut self, stream: StreamId) -> bool {
+        match (self.streams.get_mut(&stream), &self.transport) {
+            (Some(Role::Playing(play)), Transport::Bytes(_)) => play.is_caught_up(),
+            _ => false,
         }
     }
 

@@ -4,7 +4,8 @@
 //! acknowledgement: 30 a second instead of 73.
 //!
 //! A picture that is found after a pause has waited for an unknown time, so each pause ends earlier than the
-//! one before. When one ends too early, the picture is read as it arrives, which gives the phase again.
+//! one before. When one ends too early, a short pause follows, and after that the picture is read as it arrives. Either gives the
+//! phase again.
 //!
 //! One read takes several video frames if the stream has no viewers, or if the operator has set a time for collecting frames.
 
@@ -50,8 +51,8 @@ struct Read {
 struct Pause {
     from: Instant,
     until: Instant,
-    /// Pauses in a row before it.
-    before: u32,
+    /// The number of pauses in a row before this one; `None` if this pause does not tell the phase.
+    before: Option<u32>,
 }
 
 impl Cadence {
@@ -74,7 +75,13 @@ impl Cadence {
     pub(super) fn pause(&mut self, now: Instant) -> Option<Instant> {
         let last = self.pause.take();
         if self.read.pictures == 0 {
-            return None;
+            // The picture is nearly due, and another read costs less than a wait for the socket.
+            self.pause = last.filter(|it| it.before.is_some()).map(|_| Pause {
+                from: now,
+                until: now + MARGIN,
+                before: None,
+            });
+            return self.pause.map(|pause| pause.until);
         }
         let read = std::mem::take(&mut self.read);
         // Several pictures at once come from an encoder that catches up, or that is not live.
@@ -83,13 +90,21 @@ impl Cadence {
         if !is_steady || !read.has_sound || read.bytes > BYTES_MAX {
             return None;
         }
-        let (phase, before) = last.map_or((now + MARGIN, 0), |it| (it.until, it.before + 1));
+        let (phase, before) = match last {
+            Some(Pause {
+                until,
+                before: Some(before),
+                ..
+            }) => (until, before + 1),
+            Some(Pause { before: None, .. }) => (now, 0),
+            None => (now + MARGIN, 0),
+        };
         let until = phase + self.interval.checked_sub(LEAD * before)?;
         let until = until.min(now + SOUND_WAIT);
         self.pause = (until > now).then_some(Pause {
             from: now,
             until,
-            before,
+            before: Some(before),
         });
         self.pause.map(|pause| pause.until)
     }
@@ -107,7 +122,7 @@ impl Cadence {
         self.pause = (length >= GROWTH).then_some(Pause {
             from: now,
             until: now + length,
-            before: 0,
+            before: None,
         });
         self.pause.map(|pause| pause.until)
     }

@@ -164,8 +164,7 @@ impl<U: Uplink> Feed<U> {
 
     /// When waiting frames must be sent.
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let waiting = self.waiting.deadline();
-        waiting.into_iter().chain(self.local.deadline).min()
+        crate::earliest([self.waiting.deadline(), self.local.deadline])
     }
 
     /// Sends what the credit allows. Returns how many frames were lost, because the replay did not

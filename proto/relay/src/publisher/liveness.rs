@@ -75,6 +75,6 @@ impl Liveness {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let due = self.challenges.front().map(|(at, _)| *at);
-        due.into_iter().chain(self.answer_by).min()
+        crate::earliest([due, self.answer_by])
     }
 }

@@ -631,6 +631,8 @@ fn the_time_in_the_socket_counts_for_sound_that_waits() {
     let until = publisher.pause_reading(true, now).unwrap();
     publisher.push(sound(43), 0);
     publisher.send(until);
-    assert_eq!(publisher.pause_reading(true, until), None);
+    let retry = publisher.pause_reading(true, until).unwrap();
+    assert_eq!(retry - until, Duration::from_millis(1));
+    assert_eq!(publisher.pause_reading(true, retry), None);
     assert_eq!(publisher.deadline(), Some(now + SOUND_WAIT));
 }

@@ -166,7 +166,7 @@ impl State {
 
     /// Sends the results that wait, unless updates do: a client has the change before it gets the result.
     pub(super) fn flush_results(&mut self) {
-        if self.objects.behind.is_empty() {
+        if !self.objects.operations.results.is_empty() && self.objects.behind.is_empty() {
             for (request, result) in std::mem::take(&mut self.objects.operations.results) {
                 self.answer_operation(request, result, Instant::now());
                 self.write_messages();
