@@ -41,6 +41,8 @@ const PATIENCE: Duration = Duration::from_secs(15);
 enum Server {
     Selvage,
     Floor,
+    /// The responses of the floor through Selvage's HTTP server. Only for HTTP/2.
+    Hyper,
     Mediamtx,
 }
 
@@ -56,12 +58,18 @@ type Sample = [f64; 6];
 
 pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     let has_other = flags.against.contains(&Other::Mediamtx);
-    let servers = [Server::Selvage, Server::Floor, Server::Mediamtx];
+    let servers = [
+        Server::Selvage,
+        Server::Floor,
+        Server::Hyper,
+        Server::Mediamtx,
+    ];
     let cases = [false, true].map(|is_http2| servers.map(|server| Case { server, is_http2 }));
     let cases = cases
         .into_iter()
         .flatten()
-        .filter(|it| it.server != Server::Mediamtx || has_other);
+        .filter(|it| it.server != Server::Mediamtx || has_other)
+        .filter(|it| it.server != Server::Hyper || it.is_http2);
     let mut rows: Vec<(Case, Vec<Sample>)> = cases.map(|case| (case, Vec::new())).collect();
     for round in 1..=flags.rounds {
         for (case, samples) in &mut rows {
@@ -86,6 +94,7 @@ impl Case {
         let server = match self.server {
             Server::Selvage => "selvage",
             Server::Floor => "floor",
+            Server::Hyper => "hyper",
             Server::Mediamtx => "mediamtx",
         };
         let protocol = if self.is_http2 { "HTTP/2" } else { "HTTP/1.1" };
@@ -96,7 +105,8 @@ impl Case {
 async fn measure(flags: &Flags, case: Case) -> io::Result<Sample> {
     let folder = TempDir::new()?;
     let (servers, rtmp, http) = start(case, flags.bitrate, folder.path()).await?;
-    let publisher = (case.server != Server::Floor).then(|| publish(flags, rtmp));
+    let publisher =
+        matches!(case.server, Server::Selvage | Server::Mediamtx).then(|| publish(flags, rtmp));
     let publisher = publisher
         .transpose()
         .map_err(|why| io::Error::other(why.to_string()))?;
@@ -212,6 +222,10 @@ async fn start(
         Server::Floor => {
             let http2 = if case.is_http2 { " --http2" } else { "" };
             let floor = format!("bench hls-floor --listen {rtmp} --bits {bits}{http2}");
+            (vec![spawn(&program, &floor)?], rtmp)
+        }
+        Server::Hyper => {
+            let floor = format!("bench hls-floor --listen {rtmp} --bits {bits} --http2 --hyper");
             (vec![spawn(&program, &floor)?], rtmp)
         }
         Server::Mediamtx => {

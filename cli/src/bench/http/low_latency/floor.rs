@@ -3,6 +3,8 @@
 //! It has no publisher, checks no token, and reads of a request only which kind of file it names. Every 500 ms it makes one part
 //! and one short playlist, and writes these same bytes to all who wait, with all cores, the parts first.
 
+mod hyper;
+
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -33,9 +35,21 @@ pub(crate) struct Flags {
     /// With `cert.pem` and `key.pem` of the current folder.
     #[arg(long)]
     http2: bool,
+    /// Send the responses through hyper.
+    #[arg(long, requires = "http2")]
+    hyper: bool,
 }
 
 const INDEX: &[u8] = b"low.m3u8?token=\n";
+
+/// How the floor answers.
+#[derive(Clone)]
+enum Protocol {
+    Http1,
+    Http2(TlsAcceptor),
+    /// HTTP/2 through [`hyper`].
+    Hyper(TlsAcceptor),
+}
 
 /// A response of HTTP/1.1.
 #[derive(Clone, Default)]
@@ -64,28 +78,29 @@ async fn run(flags: &Flags) -> io::Result<Infallible> {
     let tls = flags
         .http2
         .then(|| acceptor(&Identity::from_files(files)?, &[ALPN_H2]));
-    let tls = tls.transpose().map_err(io::Error::other)?;
+    let protocol = match tls.transpose().map_err(io::Error::other)? {
+        None => Protocol::Http1,
+        Some(tls) if flags.hyper => Protocol::Hyper(tls),
+        Some(tls) => Protocol::Http2(tls),
+    };
     let socket = TcpSocket::new_v4()?;
     socket.bind(flags.listen)?;
-    serve(socket.listen(4096)?, tls, flags.bits).await
+    serve(socket.listen(4096)?, protocol, flags.bits).await
 }
 
-async fn serve(
-    listener: TcpListener,
-    tls: Option<TlsAcceptor>,
-    bits: u64,
-) -> io::Result<Infallible> {
+async fn serve(listener: TcpListener, protocol: Protocol, bits: u64) -> io::Result<Infallible> {
     let newest = Newest::default();
     node::task::spawn(newest.clone().produce(bits));
     loop {
         let (tcp, _) = listener.accept().await?;
         tcp.set_nodelay(true)?;
-        let (newest, tls) = (newest.clone(), tls.clone());
+        let (newest, protocol) = (newest.clone(), protocol.clone());
         node::task::spawn(async move {
             // The players report a connection that fails.
-            let _ = match tls {
-                Some(tls) => Box::pin(serve_http2(tcp, &tls, &newest)).await,
-                None => serve_http1(tcp, &newest).await,
+            let _ = match protocol {
+                Protocol::Http1 => serve_http1(tcp, &newest).await,
+                Protocol::Http2(tls) => Box::pin(serve_http2(tcp, &tls, &newest)).await,
+                Protocol::Hyper(tls) => Box::pin(hyper::serve(tcp, &tls, newest)).await,
             };
         });
     }
@@ -225,14 +240,18 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn players_get_one_part_after_the_other_over_both_protocols() {
+    async fn players_get_one_part_after_the_other_over_each_protocol() {
         let identity = Identity::for_development().unwrap();
         let cert = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&cert, identity.certificate_pem()).unwrap();
         let trust = Trust::from_file(cert.path()).unwrap();
         let connector = TlsConnector::from(client_config(&trust, None, &[ALPN_H2]).unwrap());
-        let tls = (acceptor(&identity, &[ALPN_H2]).unwrap(), connector);
-        for (server, client) in [None.unzip(), Some(tls).unzip()] {
+        let tls = acceptor(&identity, &[ALPN_H2]).unwrap();
+        for (server, client) in [
+            (Protocol::Http1, None),
+            (Protocol::Http2(tls.clone()), Some(connector.clone())),
+            (Protocol::Hyper(tls), Some(connector)),
+        ] {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             let audience = Rc::new(Audience::new(listener.local_addr().unwrap(), client));
             let has_parts = async {
