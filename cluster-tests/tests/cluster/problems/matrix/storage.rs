@@ -135,7 +135,7 @@ pub(super) fn tail(timeouts: Timeouts) {
 /// Two publishers send two minutes at once, most of it while the origin is down. Only one has more frames than the edge keeps.
 pub(super) fn gap(timeouts: Timeouts) {
     let plan = Plan {
-        origin_keys: "problems.remember = '15s'\n".into(),
+        origin_keys: "problems.remember = '16s'\n".into(),
         ..Plan::of(1, 1)
     };
     let mut scene = Scene::start(timeouts, plan);
