@@ -13,7 +13,7 @@ use tokio_rustls::server::TlsStream;
 /// The most bytes that are held back: two full frames. With the next frame, they stay below the 64 KiB that rustls buffers.
 const HELD_MAX: usize = 40 * 1024;
 
-/// A shorter write at the beginning of a poll is usually a whole response. Holding it back would only cost another poll.
+/// The first write of a poll is held back only from this length on. A shorter one is usually a whole response.
 const FIRST_HELD_MIN: usize = 15 * 1024;
 
 /// A TLS connection that carries HTTP/2.

@@ -75,7 +75,7 @@ impl Cadence {
     pub(super) fn pause(&mut self, now: Instant) -> Option<Instant> {
         let last = self.pause.take();
         if self.read.pictures == 0 {
-            // The picture is nearly due, and another read costs less than a wait for the socket.
+            // The video frame is nearly due, and another read costs less than a wait for the socket.
             self.pause = last.filter(|it| it.before.is_some()).map(|_| Pause {
                 from: now,
                 until: now + MARGIN,
