@@ -83,7 +83,7 @@ impl Outbox {
         Some((front.open_pages()?, front.bytes.len()))
     }
 
-    /// The queued bytes, if they are in one piece.
+    /// The queued bytes, if they are in a single buffer.
     pub(super) fn only_piece(&self) -> Option<&[u8]> {
         let only = self.queue.front().filter(|_| self.queue.len() == 1)?;
         Some(&only.bytes)

@@ -58,7 +58,7 @@ impl TrackList {
         };
         if frame.slot.0 & slot::BUNDLE == 0 {
             let track = track(frame.slot.0.to_le_bytes()[0], frame.codec);
-            // In the usual list, the last track is the audio track.
+            // Most frames here are audio, whose track is last in the list, so this comparison saves the search.
             return self.0.last() != Some(&track) && self.set(track);
         }
         parts(frame).fold(false, |has_changed, part| {

@@ -9,9 +9,9 @@ use crate::limits::cost;
 
 /// Decides which frames need not be kept. A backlog drops a whole GOP at once, and computes these bounds only once for it.
 struct Expiry {
-    /// Frames with smaller numbers are released.
+    /// Frames before this sequence number are released.
     released_before: u64,
-    /// Frames that were pushed earlier are too old.
+    /// Frames that were pushed before this time of the backlog's clock are too old.
     old_before_ms: u64,
     /// Frames from this number on are held, or needed for joins.
     kept_from: u64,
@@ -33,7 +33,7 @@ impl Backlog {
         }
     }
 
-    /// Inlined, the preparations of this loop would slow each push that drops nothing.
+    /// This function is not inlined, because the setup of its loop would slow each push that drops nothing.
     #[inline(never)]
     fn drop_old_frames(&mut self) {
         let (before, mut expiry) = (self.ring.len(), self.expiry());
@@ -51,7 +51,7 @@ impl Backlog {
             self.ring.pop_front();
         }
         self.oldest = self.ring.front().map(|it| (it.item.at.seq, it.at_ms));
-        // After the ring has dropped a whole GOP, it soon grows to its earlier length, so that length decides.
+        // The capacity follows the length before the eviction, because the next GOP fills the ring again.
         if self.ring.capacity() > 2 * before + 64 {
             self.ring.shrink_to(before / 8 * 9 + 8);
         }

@@ -60,7 +60,7 @@ impl Backlog {
         self.read_joining(cursor, run)
     }
 
-    /// The next item for a reader that seeks or joins. Inlined, its preparations would slow every other read.
+    /// The next item for a reader that seeks or joins. This function is not inlined, because its setup would slow all reads.
     #[inline(never)]
     fn read_joining(&self, cursor: &mut Cursor, run: u64) -> Read<'_> {
         loop {

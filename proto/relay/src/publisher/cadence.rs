@@ -4,8 +4,8 @@
 //! acknowledgement: 30 a second instead of 73.
 //!
 //! A picture that is found after a pause has waited for an unknown time, so each pause ends earlier than the
-//! one before. When one ends too early, a short pause follows, and after that the picture is read as it arrives. Either gives the
-//! phase again.
+//! one before. If a pause ends too early, the read is retried once, and then the reader waits for the socket. The read that
+//! finds the video frame gives the phase again.
 //!
 //! One read takes several video frames if the stream has no viewers, or if the operator has set a time for collecting frames.
 
