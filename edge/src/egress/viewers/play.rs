@@ -429,8 +429,8 @@ impl Play {
         (begins > last && is_due).then_some(0)
     }
 
-    /// Whether this is a plain live play that has read the newest frame. Releases the frames that the play has read.
-    pub(crate) fn is_caught_up(&mut self) -> bool {
+    /// Returns whether this is a plain live play that has read the newest frame. If so, releases the frames that it has read.
+    pub(crate) fn release_if_caught_up(&mut self) -> bool {
         let (store, cursor) = (self.stream.store.borrow(), self.view.cursor());
         let is_plain = self.before.is_none() && self.recording.is_none();
         let is_caught_up = is_plain && cursor.is_caught_up(&store.backlog);

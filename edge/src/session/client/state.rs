@@ -237,14 +237,14 @@ impl State {
             None => &[],
         };
         for stream in turns {
-            while !self.is_caught_up(*stream) && self.write_in_pace(own, *stream) {}
+            while !self.release_if_caught_up(*stream) && self.write_in_pace(own, *stream) {}
         }
     }
 
     /// A quick check for the usual case in which [`Self::write_in_pace`] would find nothing.
-    fn is_caught_up(&mut self, stream: StreamId) -> bool {
+    fn release_if_caught_up(&mut self, stream: StreamId) -> bool {
         match (self.streams.get_mut(&stream), &self.transport) {
-            (Some(Role::Playing(play)), Transport::Bytes(_)) => play.is_caught_up(),
+            (Some(Role::Playing(play)), Transport::Bytes(_)) => play.release_if_caught_up(),
             _ => false,
         }
     }
