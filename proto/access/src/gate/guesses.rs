@@ -8,6 +8,8 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
+use sha2::{Digest as _, Sha256};
+
 use super::{ADDRESSES_MAX, Cause, Refusal};
 use crate::Rates;
 
@@ -20,8 +22,8 @@ pub(super) struct Guesses {
     compared: [BTreeSet<Compared>; 2],
 }
 
-/// An address, and the beginning of a request's digest.
-type Compared = (IpAddr, [u8; 16]);
+/// The beginning of a hash of an address and a request. A collision costs billions of hashes, and gains one guess.
+type Compared = [u8; 8];
 
 /// The place of a request among the guesses of its address.
 pub(super) enum Turn {
@@ -47,7 +49,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// The longest debt. Requests that wait for the webhook together are all compared before the first one is counted.
 const DEBT_MAX: Duration = Duration::from_secs(60);
 
-/// Requests in each of the two sets: some 3 MB.
+/// Requests in each of the two sets: less than 1 MB.
 const COMPARED_MAX: usize = 50_000;
 
 impl Turn {
@@ -83,7 +85,7 @@ impl Guesses {
         now: Duration,
     ) -> Result<Turn, Refusal> {
         let address = owner(address);
-        let request = (address, std::array::from_fn(|index| digest[index]));
+        let request = compared(address, digest);
         let is_known = self.compared.iter().any(|set| set.contains(&request));
         let Some(rates) = self.rates.as_mut().filter(|_| !is_known) else {
             return Ok(Turn::NoGuess);
@@ -118,6 +120,18 @@ impl Guesses {
         }
         newer.insert(*request);
     }
+}
+
+fn compared(address: IpAddr, digest: [u8; 32]) -> Compared {
+    let address = match address {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
+    };
+    let hash = Sha256::new()
+        .chain_update(address.octets())
+        .chain_update(digest)
+        .finalize();
+    std::array::from_fn(|index| hash[index])
 }
 
 /// One subscriber has a whole IPv6 /64.
