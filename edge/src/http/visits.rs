@@ -6,6 +6,7 @@
 //! Requests from one address for one stream belong to one visit if they agree in everything that the gate's decision
 //! depends on; see [`Link`].
 
+mod link;
 mod wanted;
 
 use std::collections::HashMap;
@@ -14,7 +15,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use access::issued::{Hash, hash};
 use axum::body::HttpBody as _;
 use axum::http::header;
 use axum::response::Response;
@@ -25,6 +25,7 @@ use node::telemetry::SpanPlace;
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
+use self::link::{Digest, Link};
 pub(super) use self::wanted::Wanted;
 use super::sender::{FIRST_NUMBER, Sender};
 use crate::access::{Caller, Cause, Gate, Grant, Play, Progress, Refusal, Request};
@@ -59,19 +60,6 @@ struct Player {
     is_relayed: bool,
     link: Link,
     stream: StreamKey,
-}
-
-/// The part of a request that its visit is found by.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Link {
-    /// Nothing, not even the page: everybody may play the stream.
-    Open,
-    /// The keys, tokens and `Authorization`, if the rules alone have allowed the visit.
-    Credentials(Hash),
-    /// A hash of the valid credentials, which is known only after the gate has admitted the request.
-    Valid(Hash),
-    /// The whole query and `Authorization`. The webhook and scripts read all of it, and quotas count each URL.
-    Url(Hash),
 }
 
 /// The entries of a visit in [`Listed`].
@@ -255,31 +243,33 @@ impl Visits {
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
             return Ok(stay);
         }
+        let authorization = sender.headers.get(header::AUTHORIZATION);
+        let authorization = authorization.map_or(&[][..], |value| value.as_bytes());
         let parameters = url::parameters(sender.query());
         let secrets = parameters.clone().filter(|pair| Caller::reads(pair));
-        let credentials = Link::Credentials(digest(sender, &secrets.collect::<Vec<_>>().join("&")));
+        let credentials = Link::Credentials(Digest::of(authorization, secrets));
         player.link = credentials;
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
             return Ok(stay);
         }
         let pairs = parameters.filter(|pair| !pair.starts_with("_HLS_"));
-        let query = &pairs.collect::<Vec<_>>().join("&");
         // A viewer who rewinds names a session. The visit without that parameter may already play all sessions.
-        let of_all_sessions = url::parameters(query).filter(|pair| !pair.starts_with("publish="));
-        let of_all_sessions = of_all_sessions.collect::<Vec<_>>().join("&");
-        if is_shared && of_all_sessions != *query {
-            player.link = Link::Url(digest(sender, &of_all_sessions));
+        let names_session = |pair: &str| pair.starts_with("publish=");
+        if is_shared && pairs.clone().any(names_session) {
+            let others = pairs.clone().filter(|pair| !names_session(pair));
+            player.link = Link::Url(Digest::of(authorization, others));
             if let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
                 return Ok(stay);
             }
         }
-        let whole = Link::Url(digest(sender, query));
+        let whole = Link::Url(Digest::of(authorization, pairs.clone()));
         player.link = whole;
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
             return Ok(stay);
         }
         lock(&self.0.listed).check_kicks(player.address, &player.stream)?;
 
+        let query = &pairs.collect::<Vec<_>>().join("&");
         let caller = sender.caller(query);
         let credentials_len = caller.bytes();
         let gate = &self.0.gate;
@@ -391,17 +381,6 @@ impl Visits {
             lock(&self.0.listed).remove(address, &listing, visit);
         }
         visit.state.send_replace(State::Over(refusal));
-    }
-}
-
-/// A digest of these parameters and of `Authorization`.
-fn digest(sender: &Sender, query: &str) -> Hash {
-    let authorization = sender.headers.get(header::AUTHORIZATION);
-    let authorization =
-        String::from_utf8_lossy(authorization.map_or(&[], |value| value.as_bytes()));
-    match query.is_empty() && authorization.is_empty() {
-        true => Hash::default(),
-        false => hash(&format!("{query} {authorization}")),
     }
 }
 
