@@ -3,6 +3,7 @@
 
 mod gzip;
 mod repeats;
+mod splice;
 
 use std::io;
 
@@ -30,15 +31,15 @@ pub(super) fn respond(
 ) -> Response {
     let accepted = request.get_all(header::ACCEPT_ENCODING).iter();
     let is_gzip = access::coding::accepts_gzip(accepted.filter_map(|line| line.to_str().ok()));
-    let marks = memchr::memchr_iter(MARK, &template).count();
-    let plain_len = template.len() - marks + marks * suffix.len();
-    let spliced = is_gzip.then(|| gzip::spliced(&template, suffix.as_bytes(), plain_len));
+    let spliced = is_gzip.then(|| splice::response(&template, suffix.as_bytes()));
     let (body, len) = match spliced.flatten() {
         Some(whole) => (Body::from(whole), None),
-        None => chunked(template, suffix, is_gzip, plain_len),
+        None => chunked(template, suffix, is_gzip),
     };
     let mut response = Response::new(body);
     let headers = response.headers_mut();
+    // Later steps add headers too, and growing the map would copy it.
+    headers.reserve(8);
     let kind = const { HeaderValue::from_static("application/vnd.apple.mpegurl") };
     headers.insert(header::CONTENT_TYPE, kind);
     headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(cached));
@@ -56,12 +57,8 @@ pub(super) fn respond(
 }
 
 /// The body, and its length if that is known and the body does not tell it.
-fn chunked(
-    template: Bytes,
-    suffix: String,
-    is_gzip: bool,
-    plain_len: usize,
-) -> (Body, Option<usize>) {
+fn chunked(template: Bytes, suffix: String, is_gzip: bool) -> (Body, Option<usize>) {
+    let plain_len = plain_len(&template, suffix.len());
     let mut chunks = Chunks {
         rest: template,
         suffix,
@@ -82,6 +79,12 @@ fn chunked(
             (body, (!is_gzip).then_some(plain_len))
         }
     }
+}
+
+/// The length of a playlist before compression.
+fn plain_len(template: &[u8], suffix_len: usize) -> usize {
+    let marks = memchr::memchr_iter(MARK, template).count();
+    template.len() - marks + marks * suffix_len
 }
 
 /// Appends the beginning of `rest` with `suffix` for each mark, until `text` is longer than `len`. Returns how much it took.

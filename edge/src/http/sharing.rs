@@ -11,18 +11,7 @@ use crate::access::{Grant, Play};
 pub(super) fn share(mut response: Response, grant: &Grant<Play>, sender: &Sender) -> Response {
     let (sharing, headers) = (grant.sharing(), response.headers_mut());
     if sharing != Sharing::Public {
-        let cached = headers
-            .get(header::CACHE_CONTROL)
-            .and_then(|value| value.to_str().ok());
-        let private = match cached {
-            Some(cached) if cached == "no-store" || cached.starts_with("private") => {
-                cached.to_owned()
-            }
-            Some(cached) => format!("private, {cached}"),
-            None => "private".to_owned(),
-        };
-        let private =
-            HeaderValue::try_from(private).unwrap_or(HeaderValue::from_static("no-store"));
+        let private = private(headers.get(header::CACHE_CONTROL));
         headers.insert(header::CACHE_CONTROL, private);
     }
     let readers = match sharing {
@@ -44,6 +33,23 @@ pub(super) fn share(mut response: Response, grant: &Grant<Play>, sender: &Sender
         None => headers.remove(header::ACCESS_CONTROL_ALLOW_ORIGIN),
     };
     response
+}
+
+/// Changes a value of `Cache-Control` so that shared caches do not store the response.
+fn private(cached: Option<&HeaderValue>) -> HeaderValue {
+    let Some(cached) = cached else {
+        return HeaderValue::from_static("private");
+    };
+    match cached.as_bytes() {
+        // The two values of live HLS need no allocation.
+        b"max-age=1" => const { HeaderValue::from_static("private, max-age=1") },
+        b"max-age=86400, immutable" => {
+            const { HeaderValue::from_static("private, max-age=86400, immutable") }
+        }
+        text if text == b"no-store" || text.starts_with(b"private") => cached.clone(),
+        text => HeaderValue::try_from([b"private, ", text].concat())
+            .unwrap_or(HeaderValue::from_static("no-store")),
+    }
 }
 
 /// Answers `OPTIONS`: pages of other hosts may read with `Authorization`, `Range` and validators, but never delete. The

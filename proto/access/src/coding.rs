@@ -7,8 +7,9 @@
 pub fn accepts_gzip<'a>(lines: impl IntoIterator<Item = &'a str>) -> bool {
     let (mut gzip, mut identity, mut others) = (None, None, None);
     for item in lines.into_iter().flat_map(|line| line.split(',')) {
-        let (name, parameter) = item.split_once(';').unwrap_or((item, "q=1"));
-        let is = |coding: &str| name.trim().eq_ignore_ascii_case(coding);
+        let (name, parameter) = item.split_once(';').unzip();
+        let name = name.unwrap_or(item).trim();
+        let is = |coding: &str| name.eq_ignore_ascii_case(coding);
         let known = if is("gzip") || is("x-gzip") {
             &mut gzip
         } else if is("identity") {
@@ -19,7 +20,7 @@ pub fn accepts_gzip<'a>(lines: impl IntoIterator<Item = &'a str>) -> bool {
             continue;
         };
         // In doubt, a response without a coding is the safe one.
-        let weight = thousandths(parameter).unwrap_or(0);
+        let weight = parameter.map_or(Some(1000), thousandths).unwrap_or(0);
         *known = Some(known.map_or(weight, |known: u16| known.min(weight)));
     }
     let gzip = gzip.or(others).unwrap_or(0);

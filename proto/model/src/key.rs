@@ -80,7 +80,15 @@ impl StreamKey {
     pub fn at_path(vhost: VhostName, path: &str) -> Result<Self, NameError> {
         let mut segments = segments(path);
         let app = AppName::new(segments.next().unwrap_or_default())?;
-        let mut rest: &[&str] = &segments.collect::<Vec<_>>();
+        let first = segments.next().ok_or(NameError::Empty)?;
+        // Most paths end here, and need no vector.
+        let mut rest: &[&str] = match segments.next() {
+            None => &[first],
+            Some(second) => &[first, second]
+                .into_iter()
+                .chain(segments)
+                .collect::<Vec<_>>(),
+        };
         while let [DEFAULT_INSTANCE, behind @ ..] = rest
             && !behind.is_empty()
         {

@@ -144,7 +144,15 @@ pub fn public(text: &str) -> String {
 
 /// The parameters of a query, as they are written: `name=value`, or `name`.
 pub fn parameters(query: &str) -> impl Iterator<Item = &str> + Clone {
-    query.split('&').filter(|pair| !pair.is_empty())
+    let mut rest = query;
+    std::iter::from_fn(move || {
+        rest = rest.trim_start_matches('&');
+        // Tokens make queries long, and `memchr` is several times as fast as `str::split`.
+        let end = memchr::memchr(b'&', rest.as_bytes()).unwrap_or(rest.len());
+        let parameter;
+        (parameter, rest) = rest.split_at(end);
+        (end > 0).then_some(parameter)
+    })
 }
 
 /// The names and values of a query, as they are written. A parameter without `=` has an empty value.
@@ -154,14 +162,26 @@ pub fn pairs(query: &str) -> impl Iterator<Item = (&str, &str)> + Clone {
 
 /// The values of a parameter, as they are written: RTMP encoders do not encode them. The name may be encoded.
 pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> + Clone {
-    let named = pairs(query).filter(move |(written, _)| decode(written) == name);
-    named.map(|(_, value)| value)
+    parameters(query).filter_map(move |parameter| value(parameter, name))
+}
+
+/// The value of one of the [`parameters`], if it has this name; see [`values`].
+#[must_use]
+pub fn value<'a>(parameter: &'a str, name: &str) -> Option<&'a str> {
+    let end = parameter.bytes().position(|byte| byte == b'=');
+    let (written, value) = end.map_or((parameter, ""), |end| {
+        (&parameter[..end], &parameter[end + 1..])
+    });
+    (decode(written) == name).then_some(value)
 }
 
 /// Decodes `%XX`. A `%` without two hexadecimal digits stays, and bytes that are not UTF-8 become U+FFFD.
 #[must_use]
 pub fn decode(text: &str) -> Cow<'_, str> {
-    percent_decode_str(text).decode_utf8_lossy()
+    match text.as_bytes().contains(&b'%') {
+        true => percent_decode_str(text).decode_utf8_lossy(),
+        false => Cow::Borrowed(text),
+    }
 }
 
 /// Decodes `%XX`; `None` for a `%` without two hexadecimal digits, or for bytes that are not UTF-8.
@@ -204,6 +224,19 @@ pub fn sanitize_query(query: &str) -> Cow<'_, str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_short_query_has_the_values_that_splitting_and_decoding_give() {
+        let pieces = ["", "&", "=", "k", "%6b", "%", "é"];
+        for number in 0..pieces.len().pow(5) {
+            let piece = |place| pieces[number / pieces.len().pow(place) % pieces.len()];
+            let query: String = (0..5).map(piece).collect();
+            let split = query.split('&').filter(|it| !it.is_empty());
+            assert!(parameters(&query).eq(split), "{query}");
+            let named = pairs(&query).filter(|it| percent_decode_str(it.0).eq(*b"k"));
+            assert!(values(&query, "k").eq(named.map(|it| it.1)), "{query}");
+        }
+    }
 
     #[test]
     fn a_url_is_split_without_decoding() {

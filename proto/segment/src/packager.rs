@@ -225,15 +225,15 @@ impl Packager {
     #[must_use]
     pub fn has(&self, number: u64, part: Option<u64>) -> bool {
         let part = part.unwrap_or(u64::MAX);
-        let (finished, open) = self.listed();
-        if let Some(last) = finished.last()
+        let is_listed = |segment: &&Segment| segment.listed != Listed::No;
+        if let Some(last) = self.segments.iter().rfind(is_listed)
             && (last.cut.number > number
                 || last.cut.number == number
                     && (part == u64::MAX || part < last.parts.len() as u64))
         {
             return true;
         }
-        let Some(open) = open else {
+        let Some(open) = self.open.as_ref().map(|it| &it.segment).filter(is_listed) else {
             return false;
         };
         let parts = open.parts.len() as u64;

@@ -126,18 +126,25 @@ fn parts(text: &mut String, segment: &Segment, suffix: &str) {
     }
 }
 
+/// Whether a byte may stand in a URL of a playlist.
+static IS_SAFE: [bool; 256] = {
+    let (mut table, mut byte) = ([false; 256], b'!');
+    while byte <= b'~' {
+        table[byte as usize] = !matches!(
+            byte,
+            b'"' | b'<' | b'>' | b'\\' | b'^' | b'`' | b'{' | b'|' | b'}'
+        );
+        byte += 1;
+    }
+    table
+};
+
 /// The client's query without the directives of HLS. What cannot stand in an address is left out.
 #[must_use]
 pub fn suffix(query: &str) -> String {
     let pairs = model::url::parameters(query).filter(|pair| !pair.starts_with("_HLS_"));
-    let is_safe = |byte: u8| {
-        byte.is_ascii_graphic()
-            && !matches!(
-                byte,
-                b'"' | b'<' | b'>' | b'\\' | b'^' | b'`' | b'{' | b'|' | b'}'
-            )
-    };
-    let mut suffix = String::new();
+    let is_safe = |byte: u8| IS_SAFE[usize::from(byte)];
+    let mut suffix = String::with_capacity(query.len() + usize::from(!query.is_empty()));
     for pair in pairs {
         suffix.push(if suffix.is_empty() { '?' } else { '&' });
         match pair.bytes().all(is_safe) {

@@ -161,8 +161,7 @@ impl Caller {
     /// Whether rules, keys and tokens read this parameter of a query, such as `key=a`.
     #[must_use]
     pub fn reads(parameter: &str) -> bool {
-        let mut values = url::values(parameter, "key").chain(url::values(parameter, "token"));
-        values.next().is_some()
+        url::value(parameter, "token").is_some() || url::value(parameter, "key").is_some()
     }
 
     /// Adds a text that may be a key, such as an argument of `connect`.
