@@ -1,7 +1,10 @@
 //! The newest events that a node knows, and what they have begun and not ended.
 
+mod encoded;
+
 use std::collections::{BTreeMap, VecDeque};
 
+use self::encoded::{Decoder, Encoded, compress_older};
 use crate::code::Code;
 use crate::event::{Cursor, End, Event, Happening, OnAir, SOURCES_MAX, Tracing};
 use crate::problem::{Problem, Subject};
@@ -35,30 +38,6 @@ pub(crate) struct Journal {
     pub(crate) jobs: BTreeMap<(String, String, u32), (String, Opened)>,
     /// The problems that have begun and not ended, by code, subject and node. The node is empty for a cluster-wide problem.
     pub(crate) problems: BTreeMap<(String, Subject, String), (Problem, Opened)>,
-}
-
-/// An event as JSON, which takes less memory than a parsed [`Event`].
-#[derive(Debug)]
-struct Encoded {
-    source: u32,
-    number: u64,
-    json: Box<[u8]>,
-}
-
-impl Encoded {
-    fn of(event: &Event) -> Self {
-        let json = serde_json::to_vec(event).unwrap_or_default();
-        Self {
-            source: event.source,
-            number: event.number,
-            // A copy has the exact size. The allocator would shrink the vector in place and keep its whole block.
-            json: json.as_slice().into(),
-        }
-    }
-
-    fn decode(&self) -> Option<Event> {
-        serde_json::from_slice(&self.json).ok()
-    }
 }
 
 /// Who has begun something.
@@ -105,6 +84,7 @@ impl Journal {
             self.events.pop_front();
         }
         self.events.push_back(Encoded::of(&event));
+        compress_older(&mut self.events);
         if self.head.0.len() > SOURCES_MAX {
             self.forget_oldest_source();
         }
@@ -260,7 +240,8 @@ impl Journal {
             ..Batch::default()
         };
         let newer: Vec<_> = self.newer(cursor).collect();
-        for event in newer.iter().rev().take(limit).filter_map(|it| it.decode()) {
+        let (wanted, mut decoder) = (newer.iter().rev().take(limit), Decoder::default());
+        for event in wanted.filter_map(|it| decoder.decode(it)) {
             batch.has_gap |= event.number - 1 > batch.next.of(event.source);
             batch.next.pass(&event);
             batch.events.push(event);
