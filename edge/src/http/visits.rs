@@ -245,14 +245,17 @@ impl Visits {
         }
         let authorization = sender.headers.get(header::AUTHORIZATION);
         let authorization = authorization.map_or(&[][..], |value| value.as_bytes());
-        let parameters = url::parameters(sender.query());
+        // A player's later requests have the query as its playlists spell it.
+        let escaped = segment::escape_query(sender.query());
+        let parameters = url::parameters(&escaped);
         let secrets = parameters.clone().filter(|pair| Caller::reads(pair));
         let credentials = Link::Credentials(Digest::of(authorization, secrets));
         player.link = credentials;
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
             return Ok(stay);
         }
-        let pairs = parameters.filter(|pair| !pair.starts_with("_HLS_"));
+        let is_lasting = |pair: &&str| !pair.starts_with("_HLS_");
+        let pairs = parameters.filter(is_lasting);
         // A viewer who rewinds names a session. The visit without that parameter may already play all sessions.
         let names_session = |pair: &str| pair.starts_with("publish=");
         if is_shared && pairs.clone().any(names_session) {
@@ -262,14 +265,15 @@ impl Visits {
                 return Ok(stay);
             }
         }
-        let whole = Link::Url(Digest::of(authorization, pairs.clone()));
+        let whole = Link::Url(Digest::of(authorization, pairs));
         player.link = whole;
         if is_shared && let Some(stay) = lock(&self.0.listed).join(&player, is_it) {
             return Ok(stay);
         }
         lock(&self.0.listed).check_kicks(player.address, &player.stream)?;
 
-        let query = &pairs.collect::<Vec<_>>().join("&");
+        let as_sent = url::parameters(sender.query()).filter(is_lasting);
+        let query = &as_sent.collect::<Vec<_>>().join("&");
         let caller = sender.caller(query);
         let credentials_len = caller.bytes();
         let gate = &self.0.gate;

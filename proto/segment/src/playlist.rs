@@ -1,5 +1,6 @@
 //! Playlists: RFC 8216, and its second edition for parts.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -139,18 +140,33 @@ static IS_SAFE: [bool; 256] = {
     table
 };
 
-/// The client's query without the directives of HLS. What cannot stand in an address is left out.
+/// Percent-encodes the bytes of a query that a playlist must not contain. Browsers send some of them unencoded, such as `|`.
+#[must_use]
+pub fn escape_query(query: &str) -> Cow<'_, str> {
+    let is_safe = |byte: u8| IS_SAFE[usize::from(byte)];
+    if query.bytes().all(is_safe) {
+        return query.into();
+    }
+    let mut escaped = String::new();
+    for byte in query.bytes() {
+        if is_safe(byte) {
+            escaped.push(byte.into());
+        } else {
+            let _ = write!(escaped, "%{byte:02X}");
+        }
+    }
+    escaped.into()
+}
+
+/// The end of each URL in a playlist: the client's [escaped](escape_query) query, without the directives of HLS.
 #[must_use]
 pub fn suffix(query: &str) -> String {
-    let pairs = model::url::parameters(query).filter(|pair| !pair.starts_with("_HLS_"));
-    let is_safe = |byte: u8| IS_SAFE[usize::from(byte)];
+    let query = escape_query(query);
+    let pairs = model::url::parameters(&query).filter(|pair| !pair.starts_with("_HLS_"));
     let mut suffix = String::with_capacity(query.len() + usize::from(!query.is_empty()));
     for pair in pairs {
         suffix.push(if suffix.is_empty() { '?' } else { '&' });
-        match pair.bytes().all(is_safe) {
-            true => suffix.push_str(pair),
-            false => suffix.extend(pair.bytes().filter(|it| is_safe(*it)).map(char::from)),
-        }
+        suffix.push_str(pair);
     }
     suffix
 }
@@ -167,6 +183,7 @@ mod tests {
     fn queries_are_written_as_players_read_them() {
         assert_eq!(suffix(""), "");
         assert_eq!(suffix("_HLS_msn=7&_HLS_part=1"), "");
-        assert_eq!(suffix("key=a%20b&_HLS_msn=7&x=\"\n"), "?key=a%20b&x=");
+        assert_eq!(suffix("key=a%20b&_HLS_msn=7&x=\"\n"), "?key=a%20b&x=%22%0A");
+        assert_eq!(suffix("key=1|ü{$a}"), "?key=1%7C%C3%BC%7B$a%7D");
     }
 }

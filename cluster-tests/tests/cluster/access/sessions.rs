@@ -57,6 +57,27 @@ fn the_webhook_is_asked_once_for_all_files_of_a_recording() {
 }
 
 #[test]
+fn a_viewer_with_unencoded_characters_in_its_query_can_follow_playlists_in_one_visit() {
+    let (stage, (url, forms)) = (Stage::start(""), webhook());
+    let keyed = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = '1|schlüssel'");
+    let ask = format!(
+        "[access.ask]\nurl = '{url}'\nstyle = 'nginx-rtmp'\nabout = ['play']\ntimeout = '60s'"
+    );
+    let asking = stage.edge(2, &ask);
+    stage.newest("/recordings/live/rec/index.m3u8");
+    for (edge, query) in [(keyed, "key=1|schlüssel"), (asking, "pass=right&a={é^}")] {
+        for (folder, playlist) in [("/live/a", "live"), ("/recordings/live/rec", "index")] {
+            let get =
+                |file: &str| http::get_bytes(edge.node.addr, &format!("{folder}/{file}")).unwrap();
+            let text = String::from_utf8(get(&format!("{playlist}.m3u8?{query}"))).unwrap();
+            assert!(text.is_ascii(), "{text}");
+            get(text.lines().rfind(|line| !line.starts_with('#')).unwrap());
+        }
+    }
+    assert_eq!(forms.lock().unwrap().len(), 2, "{forms:?}");
+}
+
+#[test]
 fn a_script_sees_an_http_viewer_once_and_can_disconnect_it() {
     let stage = Stage::start(
         "var seen = [];
