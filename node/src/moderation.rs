@@ -90,6 +90,10 @@ fn rest_alone() {
     }
 }
 
+/// A thread for blocking work ends after this idle time. Idle threads take turns, so with tokio's default of 10 s a few jobs a
+/// second would keep all threads of a peak alive, each with a heap of its own.
+const BLOCKING_IDLE: Duration = Duration::from_millis(100);
+
 /// A runtime whose workers [`rest`]: so many, or one for each core.
 pub(crate) fn runtime(workers: Option<usize>) -> io::Result<Runtime> {
     let mut builder = Builder::new_multi_thread();
@@ -99,6 +103,7 @@ pub(crate) fn runtime(workers: Option<usize>) -> io::Result<Runtime> {
     let cores = || std::thread::available_parallelism().map_or(1, NonZero::get);
     let is_alone = workers.unwrap_or_else(cores) == 1;
     let rest = if is_alone { rest_alone } else { rest };
+    builder.thread_keep_alive(BLOCKING_IDLE);
     builder.on_thread_park(rest).enable_all().build()
 }
 
@@ -171,11 +176,31 @@ mod tests {
     use std::future::poll_fn;
     use std::io::Write as _;
     use std::os::unix::net::UnixStream;
+    use std::sync::{Arc, Barrier};
     use std::task::Poll;
 
     use tokio::io::AsyncReadExt as _;
 
     use super::*;
+
+    #[test]
+    fn the_blocking_threads_of_a_peak_end_although_small_jobs_continue() {
+        thread_local!(static HELD: Cell<Option<Arc<Barrier>>> = const { Cell::new(None) });
+        let (runtime, peak) = (runtime(Some(1)).unwrap(), Arc::new(Barrier::new(20)));
+        for _ in 0..20 {
+            let peak = peak.clone();
+            runtime.spawn_blocking(move || {
+                peak.wait();
+                HELD.set(Some(peak));
+            });
+        }
+        let began = Instant::now();
+        while Arc::strong_count(&peak) > 5 {
+            assert!(began.elapsed() < Duration::from_secs(30));
+            runtime.spawn_blocking(|| {});
+            std::thread::sleep(Duration::from_millis(50));
+        }
+    }
 
     #[test]
     fn a_worker_that_is_woken_during_each_rest_still_reads_its_sockets() {
