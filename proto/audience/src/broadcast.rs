@@ -96,6 +96,17 @@ pub(crate) struct Listed {
 }
 
 impl Summary {
+    /// The most viewers that a quality can have had.
+    pub(crate) fn peak_of(&self, quality: &str) -> u64 {
+        let find = |name: &str| {
+            let mut all = self.shares.iter();
+            all.find(|it| it.dimension == Dimension::Quality && it.name == name)
+        };
+        find(quality)
+            .or_else(|| find(OTHER))
+            .map_or(0, |it| it.peak)
+    }
+
     /// The key of the row of a stream's broadcast.
     #[must_use]
     pub fn key_of(stream: &str, began: u64) -> String {

@@ -4,6 +4,7 @@
 //! the first segments of every variant, and a player that switches downloads a segment again. Neither does the sum over edges that
 //! have counted different segments. Such a sum counts only once it has lasted for some segments.
 
+use crate::broadcast::Summary;
 use crate::observation::{Viewers, total};
 
 /// Probing takes three segments of each variant, and edges average two. Players that join together may begin one segment apart.
@@ -38,11 +39,32 @@ impl Count {
 }
 
 impl Steady {
-    /// For a stream with its first reports. Before them, it had at most `before` thousandths of HLS viewers.
-    pub(crate) fn new(reports: &[Viewers], before: u64, now_ms: u64) -> Self {
-        let (mut count, all) = (Count::new(reports, now_ms), total(reports));
-        for it in &mut count.reports {
-            it.thousandths = it.thousandths.saturating_mul(before.min(all)) / all.max(1);
+    /// For a stream with its first reports. Together with `others`, the viewers of other protocols, they count only up to what the
+    /// previous leader has stored: the number of viewers, and the peak of each quality.
+    pub(crate) fn new(
+        reports: &[Viewers],
+        stored: Option<&Summary>,
+        others: &[Viewers],
+        now_ms: u64,
+    ) -> Self {
+        let mut count = Count::new(reports, now_ms);
+        for report in &mut count.reports {
+            let quality = &report.quality;
+            let sum = |viewers: &[Viewers]| {
+                let same = viewers.iter().filter(|it| it.quality == *quality);
+                same.map(|it| it.thousandths).fold(0, u64::saturating_add)
+            };
+            let peak = stored.map_or(0, |it| it.peak_of(quality));
+            let (all, most) = (
+                sum(reports),
+                peak.saturating_mul(1_000).saturating_sub(sum(others)),
+            );
+            scale_down(report, all, most);
+        }
+        let all = total(&count.reports);
+        let most = stored.map_or(0, |it| it.viewers.saturating_sub(total(others)));
+        for report in &mut count.reports {
+            scale_down(report, all, most);
         }
         count.reports.retain(|it| it.thousandths > 0);
         Self(vec![count])
@@ -72,4 +94,9 @@ impl Steady {
         let lowest = newest_first.min_by_key(|it| total(it));
         lowest.cloned().unwrap_or(reports)
     }
+}
+
+/// Scales one of several reports that add up to `all`, so that they add up to at most `most`.
+fn scale_down(report: &mut Viewers, all: u64, most: u64) {
+    report.thousandths = report.thousandths.saturating_mul(most.min(all)) / all.max(1);
 }

@@ -12,7 +12,7 @@ use crate::broadcast::{Broadcast, Listed, Summary};
 use crate::limits::{
     BROADCASTS_MAX, BYTES_MAX, REVIEW_EVERY_MS, SKEW_MAX_MS, TRACKED_MAX, WRITES_MAX,
 };
-use crate::observation::{Observation, Published, Source, total};
+use crate::observation::{Observation, Published, Source};
 use crate::saving::{Saving, Urgency};
 use crate::steady::Steady;
 
@@ -191,26 +191,23 @@ impl Tracker {
             viewers.retain(|it| it.thousandths > 0);
             let hls: Vec<_> = viewers.extract_if(.., |it| it.segment.is_some()).collect();
             if !hls.is_empty() {
-                let mut steady = before.remove(stream).unwrap_or_else(|| {
-                    let inherited = self
-                        .inherited_viewers(stream)
-                        .saturating_sub(total(viewers));
-                    Steady::new(&hls, inherited, now_ms)
-                });
+                let mut steady = before
+                    .remove(stream)
+                    .unwrap_or_else(|| Steady::new(&hls, self.inherited(stream), viewers, now_ms));
                 viewers.extend(steady.filter(hls, now_ms));
                 self.steady.insert(stream.clone(), steady);
             }
         }
     }
 
-    /// At the first observation: the thousandths of viewers that the previous leader has stored for a stream on air.
-    fn inherited_viewers(&self, stream: &str) -> u64 {
+    /// At the first observation: what the previous leader has stored for a stream on air.
+    fn inherited(&self, stream: &str) -> Option<&Summary> {
         let key = self
             .current
             .get(stream)
             .filter(|_| self.observed_ms.is_none());
         let summary = key.and_then(|key| Some(&self.tracked.get(key)?.broadcast.summary));
-        summary.filter(|it| it.is_live).map_or(0, |it| it.viewers)
+        summary.filter(|it| it.is_live)
     }
 
     fn count(&mut self, stream: &str, published: &Published, now_ms: u64) {

@@ -285,6 +285,35 @@ fn probing_does_not_raise_the_peak_at_a_new_leader_or_with_a_stalled_rendition()
 }
 
 #[test]
+fn a_new_leader_does_not_move_viewers_to_a_quality_that_they_only_probe() {
+    let mut cluster = Cluster::new();
+    let playing = vec![viewers("rtmp", "low", 2), viewers("hls", "source", 3)];
+    cluster.publish("live/a", 1, playing.clone());
+    cluster.run(4);
+    cluster.publish(
+        "live/a",
+        1,
+        [
+            playing,
+            vec![viewers("hls", "stalled", 3), viewers("hls", "low", 3)],
+        ]
+        .concat(),
+    );
+    cluster.run(30);
+    cluster.elect(1_000);
+    cluster.run(10);
+    cluster.go_off_air(4);
+    let summary = cluster.only();
+    let qualities = summary
+        .shares
+        .iter()
+        .filter(|it| it.dimension == Dimension::Quality);
+    let peaks: Vec<_> = qualities.map(|it| (it.name.as_str(), it.peak)).collect();
+    assert_eq!(peaks, [("low", 2), ("source", 3)]);
+    assert!(summary.average() > 4.9, "{summary:?}");
+}
+
+#[test]
 fn a_row_fits_the_ledger_whatever_the_length_and_the_names() {
     let mut cluster = Cluster::new();
     let name = |number: u64| format!("{number:064}");
