@@ -40,7 +40,7 @@ static COMPRESSED: LazyLock<Cache<u32, Arc<Compressed>, BothLengths>> =
 pub(super) struct Compressed {
     text: Box<[u8]>,
     pub(super) blocks: Box<[u8]>,
-    /// Only a template has one.
+    /// `None` for a chunk.
     pub(super) trailer: Option<Trailer>,
 }
 
