@@ -39,8 +39,8 @@ impl Count {
 }
 
 impl Steady {
-    /// For a stream with its first reports. Together with `others`, the viewers of other protocols, they count only up to what the
-    /// previous leader has stored: the number of viewers, and the peak of each quality.
+    /// Starts with a stream's first HLS reports, capped by the viewer count and the peak of each quality that the previous leader
+    /// has `stored`. `others`, the viewers of other protocols, count against those caps.
     pub(crate) fn new(
         reports: &[Viewers],
         stored: Option<&Summary>,

@@ -81,7 +81,7 @@ impl StreamKey {
         let mut segments = segments(path);
         let app = AppName::new(segments.next().unwrap_or_default())?;
         let first = segments.next().ok_or(NameError::Empty)?;
-        // Most paths end here, and need no vector.
+        // The usual path, `app/name`, needs no vector.
         let mut rest: &[&str] = match segments.next() {
             None => &[first],
             Some(second) => &[first, second]

@@ -165,7 +165,7 @@ pub fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str
     parameters(query).filter_map(move |parameter| value(parameter, name))
 }
 
-/// The value of one of the [`parameters`], if it has this name; see [`values`].
+/// Returns the undecoded value of `parameter` if its decoded name is `name`.
 #[must_use]
 pub fn value<'a>(parameter: &'a str, name: &str) -> Option<&'a str> {
     let end = parameter.bytes().position(|byte| byte == b'=');

@@ -11,7 +11,7 @@ use zlib_rs::crc32::{crc32, crc32_combine_gen, crc32_combine_op};
 use super::gzip::{HEADER, compress, finish, shared};
 use super::{CHUNK, MARK, fill, plain_len, repeats};
 
-/// Bytes of the longest playlist that is spliced. It is compressed at once, while the thread's other clients wait.
+/// The size limit for spliced playlists, in bytes. Compressing one blocks the thread's other clients.
 const SPLICED_MAX: usize = 4 * CHUNK;
 
 /// Bytes that a response has beside its text and blocks: the header, the head of a stored block, the last block and the trailer.
@@ -87,7 +87,7 @@ impl Trailer {
 /// What all copies of a suffix add to the CRC.
 fn product(factor: u32, suffix: &[u8]) -> u32 {
     match factor {
-        // `crc32_combine_op` would not return.
+        // `crc32_combine_op` loops forever on a factor of 0.
         0 => 0,
         _ => crc32_combine_op(crc32(0, suffix), 0, factor),
     }

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 /// The part of a request that its visit is found by.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Link {
-    /// Nothing, not even the page: everybody may play the stream.
+    /// Everybody may play the stream, so neither the query nor the page is compared.
     Open,
     /// The keys, tokens and `Authorization`, if the rules alone have allowed the visit.
     Credentials(Digest),
@@ -17,7 +17,7 @@ pub(super) enum Link {
 }
 
 /// A keyed hash of 128 bits. Neither the key nor a digest leaves the process, so a client cannot search for a collision.
-/// SHA-256 would take ten times as long on processors without instructions for it.
+/// Every request needs a digest, and SHA-256 is slow on processors without instructions for it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Digest(u128);
 

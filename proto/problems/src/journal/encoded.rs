@@ -8,7 +8,7 @@ use zlib_rs::{DeflateConfig, InflateConfig, ReturnCode};
 
 use crate::event::Event;
 
-/// Events in a block. At least as many of the newest stay uncompressed, because most readers want only those.
+/// The number of events in a block. Most readers want only the newest events, so at least this many stay uncompressed.
 const BLOCK_EVENTS: usize = 64;
 
 /// A stored event.
