@@ -246,7 +246,7 @@ impl Visits {
         let authorization = sender.headers.get(header::AUTHORIZATION);
         let authorization = authorization.map_or(&[][..], |value| value.as_bytes());
         // A player's later requests have the query as its playlists spell it.
-        let escaped = segment::escape_query(sender.query());
+        let escaped = url::escape_query(sender.query());
         let parameters = url::parameters(&escaped);
         let secrets = parameters.clone().filter(|pair| Caller::reads(pair));
         let credentials = Link::Credentials(Digest::of(authorization, secrets));

@@ -27,6 +27,19 @@ const UNSAFE_IN_QUERY: &AsciiSet = &CONTROLS
     .add(b'>')
     .add(b'\\');
 
+/// The characters that RFC 3986 allows nowhere in a URL.
+const INVALID: &AsciiSet = &CONTROLS
+    .add(b' ')
+    .add(b'"')
+    .add(b'<')
+    .add(b'>')
+    .add(b'\\')
+    .add(b'^')
+    .add(b'`')
+    .add(b'{')
+    .add(b'|')
+    .add(b'}');
+
 /// The parts of `rtmp://user:password@host:port/path?query`, as they are written. Encoders do not follow RFC 3986: they
 /// send spaces, `#` and `%` as they were typed. There is no `Debug`, because most parts may hold secrets.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -219,6 +232,12 @@ pub fn encode_path(path: &str) -> Cow<'_, str> {
 #[must_use]
 pub fn sanitize_query(query: &str) -> Cow<'_, str> {
     utf8_percent_encode(query, UNSAFE_IN_QUERY).into()
+}
+
+/// Encodes the characters of a query that a URL must not contain. Browsers send some of them unencoded, such as `|`.
+#[must_use]
+pub fn escape_query(query: &str) -> Cow<'_, str> {
+    utf8_percent_encode(query, INVALID).into()
 }
 
 #[cfg(test)]

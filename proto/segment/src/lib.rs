@@ -62,7 +62,7 @@ pub use packager::{File, Packager, Problem};
 pub use parameter_sets::with_parameter_sets;
 pub use picture::{picture, picture_size};
 pub use pictureless::lacks_picture;
-pub use playlist::{Latency, escape_query, suffix};
+pub use playlist::{Latency, suffix};
 pub use popular::Popular;
 pub use recorded::Whole;
 pub use request::{QUERY, Refusal, Request, Response};

@@ -1,6 +1,5 @@
 //! Playlists: RFC 8216, and its second edition for parts.
 
-use std::borrow::Cow;
 use std::fmt::Write as _;
 use std::time::Duration;
 
@@ -127,41 +126,10 @@ fn parts(text: &mut String, segment: &Segment, suffix: &str) {
     }
 }
 
-/// Whether a byte may stand in a URL of a playlist.
-static IS_SAFE: [bool; 256] = {
-    let (mut table, mut byte) = ([false; 256], b'!');
-    while byte <= b'~' {
-        table[byte as usize] = !matches!(
-            byte,
-            b'"' | b'<' | b'>' | b'\\' | b'^' | b'`' | b'{' | b'|' | b'}'
-        );
-        byte += 1;
-    }
-    table
-};
-
-/// Percent-encodes the bytes of a query that a playlist must not contain. Browsers send some of them unencoded, such as `|`.
-#[must_use]
-pub fn escape_query(query: &str) -> Cow<'_, str> {
-    let is_safe = |byte: u8| IS_SAFE[usize::from(byte)];
-    if query.bytes().all(is_safe) {
-        return query.into();
-    }
-    let mut escaped = String::new();
-    for byte in query.bytes() {
-        if is_safe(byte) {
-            escaped.push(byte.into());
-        } else {
-            let _ = write!(escaped, "%{byte:02X}");
-        }
-    }
-    escaped.into()
-}
-
-/// The end of each URL in a playlist: the client's [escaped](escape_query) query, without the directives of HLS.
+/// The end of each URL in a playlist: the client's [escaped](model::url::escape_query) query, without the directives of HLS.
 #[must_use]
 pub fn suffix(query: &str) -> String {
-    let query = escape_query(query);
+    let query = model::url::escape_query(query);
     let pairs = model::url::parameters(&query).filter(|pair| !pair.starts_with("_HLS_"));
     let mut suffix = String::with_capacity(query.len() + usize::from(!query.is_empty()));
     for pair in pairs {
