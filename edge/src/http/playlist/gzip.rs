@@ -66,7 +66,7 @@ pub(super) struct Gzip {
 impl Gzip {
     /// The bytes that the client gets for the next chunk.
     pub(super) fn encode(&mut self, chunk: &[u8], is_last: bool) -> io::Result<Bytes> {
-        let blocks = &shared(chunk, 0, &|| Ok((compress(chunk)?, None)))?.blocks;
+        let blocks = &shared(chunk, 0, &|| Ok((compress_first(chunk)?, None)))?.blocks;
         let mut out = Vec::with_capacity(blocks.len() + 2 * HEADER.len());
         if !std::mem::replace(&mut self.has_begun, true) {
             out.extend_from_slice(&HEADER);
@@ -88,7 +88,7 @@ pub(super) fn finish(out: &mut Vec<u8>, checksum: u32, len: usize) {
     out.extend_from_slice(&len.to_le_bytes()[..4]);
 }
 
-/// Finds a text in the cache, or calls `make` with the thread's compressor reset. `suffix_len` is 0 for a chunk.
+/// Finds a text in the cache, or calls `make`. `suffix_len` is 0 for a chunk.
 pub(super) fn shared(
     text: &[u8],
     suffix_len: u16,
@@ -99,7 +99,6 @@ pub(super) fn shared(
     if let Some(known) = COMPRESSED.get(&key).filter(|known| *known.text == *text) {
         return Ok(known);
     }
-    COMPRESSOR.with_borrow_mut(Deflate::reset);
     let (blocks, trailer) = make()?;
     let (text, blocks) = (text.into(), blocks.as_slice().into());
     let made = Arc::new(Compressed {
@@ -109,6 +108,12 @@ pub(super) fn shared(
     });
     COMPRESSED.insert(key, made.clone());
     Ok(made)
+}
+
+/// Resets the thread's compressor, so that no block refers to another client's text, and returns the first blocks.
+pub(super) fn compress_first(text: &[u8]) -> io::Result<Vec<u8>> {
+    COMPRESSOR.with_borrow_mut(Deflate::reset);
+    compress(text)
 }
 
 /// The next blocks of the thread's compressor.

@@ -8,7 +8,7 @@ use std::io;
 use bytes::Bytes;
 use zlib_rs::crc32::{crc32, crc32_combine_gen, crc32_combine_op};
 
-use super::gzip::{HEADER, compress, finish, shared};
+use super::gzip::{HEADER, compress, compress_first, finish, shared};
 use super::{CHUNK, MARK, fill, plain_len, repeats};
 
 /// The size limit for spliced playlists, in bytes. Compressing one blocks the thread's other clients.
@@ -97,7 +97,7 @@ fn product(factor: u32, suffix: &[u8]) -> u32 {
 fn blocks_behind_first(template: &[u8], suffix_len: usize) -> io::Result<Vec<u8>> {
     let (marks, mut blocks) = (vec![MARK; suffix_len], Vec::new());
     let mut pieces = template.split(|byte| *byte == MARK).peekable();
-    compress(pieces.next().unwrap_or_default())?;
+    compress_first(pieces.next().unwrap_or_default())?;
     while let Some(piece) = pieces.next() {
         compress(&marks)?;
         blocks.extend(compress(piece)?);
