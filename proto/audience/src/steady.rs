@@ -4,6 +4,8 @@
 //! the first segments of every variant, and a player that switches downloads a segment again. Neither does the sum over edges that
 //! have counted different segments. Such a sum counts only once it has lasted for some segments.
 
+use std::collections::BTreeMap;
+
 use crate::broadcast::Summary;
 use crate::observation::{Viewers, total};
 
@@ -48,18 +50,16 @@ impl Steady {
         now_ms: u64,
     ) -> Self {
         let mut count = Count::new(reports, now_ms);
+        let (hls_sums, other_sums) = (sum_by_quality(reports), sum_by_quality(others));
         for report in &mut count.reports {
-            let quality = &report.quality;
-            let sum = |viewers: &[Viewers]| {
-                let same = viewers.iter().filter(|it| it.quality == *quality);
-                same.map(|it| it.thousandths).fold(0, u64::saturating_add)
-            };
-            let peak = stored.map_or(0, |it| it.peak_of(quality));
-            let (all, most) = (
-                sum(reports),
-                peak.saturating_mul(1_000).saturating_sub(sum(others)),
+            let [all, taken] = [&hls_sums, &other_sums]
+                .map(|sums| sums.get(report.quality.as_str()).copied().unwrap_or(0));
+            let peak = stored.map_or(0, |it| it.peak_of(&report.quality));
+            scale_down(
+                report,
+                all,
+                peak.saturating_mul(1_000).saturating_sub(taken),
             );
-            scale_down(report, all, most);
         }
         let all = total(&count.reports);
         let most = stored.map_or(0, |it| it.viewers.saturating_sub(total(others)));
@@ -94,6 +94,16 @@ impl Steady {
         let lowest = newest_first.min_by_key(|it| total(it));
         lowest.cloned().unwrap_or(reports)
     }
+}
+
+/// Thousandths of viewers for each quality.
+fn sum_by_quality(reports: &[Viewers]) -> BTreeMap<&str, u64> {
+    let mut sums = BTreeMap::new();
+    for report in reports {
+        let sum = sums.entry(report.quality.as_str()).or_default();
+        *sum = report.thousandths.saturating_add(*sum);
+    }
+    sums
 }
 
 /// Scales one of several reports that add up to `all`, so that they add up to at most `most`.
