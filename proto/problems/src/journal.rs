@@ -81,6 +81,8 @@ impl Journal {
         self.head.pass(&event);
         self.apply(&event);
         if self.events.len() == EVENTS_MAX {
+            // A ring touches all of its capacity in turn, so spare capacity would become resident.
+            self.events.shrink_to_fit();
             self.events.pop_front();
         }
         self.events.push_back(Encoded::of(&event));
