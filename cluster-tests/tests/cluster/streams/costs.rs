@@ -140,7 +140,31 @@ fn measure_rtmfp(edge: SocketAddr, idle: &Count, players: usize) -> Costs {
     until("all players have joined", SOON, || {
         clients.stdout().contains(&format!("joined {players}"))
     });
+    yield_to(&clients);
     least(edge, idle, players)
+}
+
+/// Puts this process and the clients on one core, where the clients always run first. This lasts until the process ends.
+///
+/// On separate cores, the speed of each side decides how many acknowledgements the edge finds at a time. The same program then
+/// takes anything from 0.2 to 1.4 wake-ups for each picture.
+fn yield_to(clients: &Process) {
+    let status = fs::read_to_string("/proc/self/status").unwrap();
+    let cores = status.split_once("Cpus_allowed_list:").unwrap().1;
+    let core = cores.trim_start().split([',', '-', '\n']).next().unwrap();
+    for (name, setting, id) in [
+        ("taskset", ["--cpu-list", core], clients.id()),
+        ("taskset", ["--cpu-list", core], std::process::id()),
+        ("chrt", ["--idle", "0"], std::process::id()),
+    ] {
+        let mut command = program(name, "util-linux");
+        command.args(["--all-tasks", "--pid"]).args(setting);
+        command.arg(id.to_string());
+        // The command fails if a thread ends while it runs.
+        until(&format!("{command:?} succeeds"), SOON, || {
+            command.output().unwrap().status.success()
+        });
+    }
 }
 
 /// The least costs of several windows, with this many players.
@@ -329,11 +353,9 @@ mod timed {
             Costs {
                 allocations: 11.2,
                 allocated: 0.77,
-                // Two for each wake-up at most: a faster machine finds fewer datagrams at a time.
-                reads: 1.48,
+                reads: 0.15,
                 writes: 0.11,
-                // One for each acknowledgement. A busy thread finds several at a time.
-                wake_ups: 0.74,
+                wake_ups: 0.23,
             },
         );
         audience.check(
