@@ -20,6 +20,7 @@ pub fn list(node: &Node, wanted: Wanted) -> Value {
     let mut cursor = wanted.after.unwrap_or_else(|| node.head().clone());
     let has_lost = wanted.resumes && node.drop_unknown(&mut cursor);
     let batch = node.events(&cursor, wanted.limit);
+    cursor = batch.start;
     let events = batch.events.iter().map(|event| {
         cursor.pass(event);
         let mut shown = event.show();

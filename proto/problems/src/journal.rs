@@ -17,6 +17,8 @@ pub const EVENTS_MAX: usize = 10_000;
 pub struct Batch {
     /// The events of one source are in their order; those of different sources in the order of their arrival.
     pub events: Vec<Event>,
+    /// Where this batch begins: the cursor, moved past the events that are no longer kept.
+    pub start: Cursor,
     /// Where the next batch begins.
     pub next: Cursor,
     /// Whether events after the cursor are no longer kept.
@@ -237,11 +239,20 @@ impl Journal {
 
     /// At most `limit` events after a cursor.
     pub(crate) fn after(&self, cursor: &Cursor, limit: usize) -> Batch {
-        let mut batch = Batch {
-            next: cursor.clone(),
-            ..Batch::default()
-        };
         let newer: Vec<_> = self.newer(cursor).collect();
+        // The first batch reports the gaps of all sources, so that a client reads the current state only once.
+        let mut dropped = self.head.0.clone();
+        dropped.extend(newer.iter().map(|it| (it.source, it.number - 1)));
+        let mut start = cursor.clone();
+        for (source, last) in dropped {
+            start.raise(source, last);
+        }
+        let mut batch = Batch {
+            events: Vec::new(),
+            next: start.clone(),
+            has_gap: start != *cursor,
+            start,
+        };
         let (wanted, mut decoder) = (newer.iter().rev().take(limit), Decoder::default());
         for event in wanted.filter_map(|it| decoder.decode(it)) {
             batch.has_gap |= event.number - 1 > batch.next.of(event.source);

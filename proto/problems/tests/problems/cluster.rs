@@ -390,6 +390,27 @@ fn a_client_that_is_too_far_behind_is_told_of_the_gap() {
 }
 
 #[test]
+fn the_first_batch_reports_the_gaps_of_all_sources() {
+    let mut cluster = Cluster::start();
+    let (stream, epoch) = ("live/a".to_owned(), 1);
+    let event = Happening::RecordingBegan { stream, epoch };
+    cluster.record(3, &event);
+    cluster.record(4, &event);
+    cluster.run(PROMISED);
+    (0..EVENTS_MAX).for_each(|_| cluster.record(0, &event));
+    cluster.record(4, &event);
+    cluster.run(2);
+    let node = &cluster.at(0).unwrap().0.node;
+    let first = node.events(&Cursor::default(), 10);
+    let rest = node.events(&first.next, EVENTS_MAX);
+    assert!(first.has_gap && !rest.has_gap);
+    let again = node.events(&first.start, 10);
+    assert!(!again.has_gap && again.events == first.events);
+    assert_eq!(first.events.len() + rest.events.len(), EVENTS_MAX);
+    assert_eq!(rest.events.last().unwrap().node, NAMES[4]);
+}
+
+#[test]
 fn causes_have_no_control_characters_and_a_limited_length() {
     let mut cluster = Cluster::start();
     let (process, now) = cluster.at(0).unwrap();
