@@ -119,12 +119,9 @@ impl Senders {
         (uri, headers): (Uri, HeaderMap),
         is_head: bool,
     ) -> Result<Sender, Box<Response>> {
-        if uri
-            .query()
-            .is_some_and(|query| query.len() > HTTP_QUERY_MAX)
-        {
+        if uri.query().is_some_and(is_too_long) {
             let why = format!(
-                "the query is longer than {HTTP_QUERY_MAX} bytes: send long tokens in Authorization"
+                "the query is longer than {HTTP_QUERY_MAX} bytes when percent-encoded: send long tokens in Authorization"
             );
             let located = self.locate(socket, &uri, &headers);
             let peer = located.map_or(Peer::direct(socket), |(peer, _)| peer);
@@ -467,6 +464,16 @@ fn too_many(peer: Peer) -> Response {
     )
 }
 
+/// Measures a query as a playlist repeats it, so that a player can follow and reload each playlist that it gets.
+fn is_too_long(query: &str) -> bool {
+    /// Bytes for the `_HLS_` parameters of a blocking reload.
+    const DIRECTIVES: usize = 128;
+    // Percent-encoding at most triples the length.
+    query.len() > HTTP_QUERY_MAX + DIRECTIVES
+        || query.len() > HTTP_QUERY_MAX / 3
+            && segment::suffix(query).len() > "?".len() + HTTP_QUERY_MAX
+}
+
 /// Refuses a request before the gate learns what it is for.
 fn turn_away(peer: Peer, code: StatusCode, fault: Fault) -> Response {
     let response = refuse(code, &fault.text);
@@ -483,6 +490,21 @@ mod tests {
     const HERE: &str = "127.0.0.1:5000";
     const FAR: &str = "192.0.2.7:5000";
     const PROXY: &str = "10.0.0.2:5000";
+
+    #[test]
+    fn the_longest_accepted_query_can_be_repeated_in_a_blocking_reload() {
+        for (letter, most) in [("a", 4096), ("|", 1365), ("é", 682)] {
+            let longest = letter.repeat(most);
+            let repeated = segment::suffix(&longest).split_off(1);
+            let reload = format!(
+                "{repeated}&_HLS_msn={}&_HLS_part=10&_HLS_skip=YES",
+                u64::MAX
+            );
+            assert!(!is_too_long(&longest) && !is_too_long(&reload), "{letter}");
+            assert!(is_too_long(&letter.repeat(most + 1)), "{letter}");
+        }
+        assert!(is_too_long(&format!("_HLS_msn={}", "0".repeat(5_000))));
+    }
 
     fn sender(
         pages: Option<&[&str]>,
