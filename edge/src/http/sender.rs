@@ -464,7 +464,7 @@ fn too_many(peer: Peer) -> Response {
     )
 }
 
-/// Measures a query as a playlist repeats it, so that a player can follow and reload each playlist that it gets.
+/// Whether a query exceeds the limit. The percent-encoded length counts, because playlists repeat the query in that form.
 fn is_too_long(query: &str) -> bool {
     /// Bytes for the `_HLS_` parameters of a blocking reload.
     const DIRECTIVES: usize = 128;

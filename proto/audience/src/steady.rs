@@ -96,7 +96,7 @@ impl Steady {
     }
 }
 
-/// Thousandths of viewers for each quality.
+/// Sums the reports of each quality, in thousandths of a viewer.
 fn sum_by_quality(reports: &[Viewers]) -> BTreeMap<&str, u64> {
     let mut sums = BTreeMap::new();
     for report in reports {

@@ -83,7 +83,7 @@ impl Journal {
         self.head.pass(&event);
         self.apply(&event);
         if self.events.len() == EVENTS_MAX {
-            // A ring touches all of its capacity in turn, so spare capacity would become resident.
+            // `events` is a ring buffer that writes to every slot in turn, so even its spare slots would take memory.
             self.events.shrink_to_fit();
             self.events.pop_front();
         }

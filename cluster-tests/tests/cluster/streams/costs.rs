@@ -147,7 +147,7 @@ fn measure_rtmfp(edge: SocketAddr, idle: &Count, players: usize) -> Costs {
 /// Puts this process and the clients on one core, where the clients always run first. This lasts until the process ends.
 ///
 /// On separate cores, the speed of each side decides how many acknowledgements the edge finds at a time. The same program then
-/// takes anything from 0.2 to 1.4 wake-ups for each picture.
+/// takes anything from 0.2 to 1.4 wake-ups for each video frame.
 fn yield_to(clients: &Process) {
     let status = fs::read_to_string("/proc/self/status").unwrap();
     let cores = status.split_once("Cpus_allowed_list:").unwrap().1;
