@@ -244,9 +244,21 @@ impl Process {
         self.signal(Signal::TERM);
     }
 
-    /// Sends SIGSTOP: its connections remain, but it does nothing.
+    /// Sends SIGSTOP, and waits until the process has stopped: its connections remain, but it does nothing.
     pub fn freeze(&mut self) {
         self.signal(Signal::STOP);
+        until(&format!("{} has stopped", self.name), SOON, || {
+            self.ended().is_some() || self.has_stopped_thread()
+        });
+    }
+
+    /// The kernel delivers SIGSTOP to one thread, which then stops the others. They keep running while that thread waits for a core.
+    fn has_stopped_thread(&self) -> bool {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.id()));
+        threads.into_iter().flatten().flatten().any(|thread| {
+            let status = std::fs::read_to_string(thread.path().join("status"));
+            status.is_ok_and(|it| it.contains("State:\tT") || it.contains("State:\tt"))
+        })
     }
 
     /// Sends SIGCONT.
