@@ -75,3 +75,10 @@ pub const BURST_MS: u64 = 500;
 
 /// A player that resumes further than this from where it was left has dropped its buffer: milliseconds.
 pub const RESUMED_MS: u64 = 5_000;
+
+/// After a publish ends, its last segment may take this long to be written, in milliseconds.
+pub const WRITTEN_MS: u64 = 3_000;
+
+/// How long a recording of a published stream counts as growing while no origin records it, in milliseconds: longer than a
+/// segment and the time until another origin takes over.
+pub const TAKEOVER_MS: u64 = 60_000;

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 
 use crate::catalog::{Catalog, Head, is_discontinuous};
-use crate::limits::TARGET_SECONDS;
+use crate::limits::{TAKEOVER_MS, TARGET_SECONDS, WRITTEN_MS};
 use crate::names::name;
 use crate::piece::Piece;
 use crate::timeline::{Entry, Timeline};
@@ -27,9 +27,24 @@ impl Timeline {
         self
     }
 
-    /// Whether the last segment is of the stream's newest publish, and the catalog says that its session is not complete.
+    /// Whether more segments may follow, although no origin reports that it records the stream.
     #[must_use]
-    pub fn is_unfinished(&self, catalog: &Catalog) -> bool {
+    pub fn may_grow(&self, catalog: &Catalog, is_published: bool, now_ms: u64) -> bool {
+        let last = self.entries().last().map(|last| last.piece);
+        let Some(last) = last.filter(|last| !last.is_imported()) else {
+            return false;
+        };
+        let end_ms = last.wall_ms + last.duration_ms;
+        match (self.is_unfinished(catalog), is_published) {
+            (true, true) => now_ms < end_ms + TAKEOVER_MS,
+            (true, false) => now_ms < end_ms + WRITTEN_MS,
+            // Dates follow the timestamps, so a file that was sent faster than it plays ends in the future.
+            (false, _) => now_ms.abs_diff(end_ms) < WRITTEN_MS,
+        }
+    }
+
+    /// Whether the last segment is of the stream's newest publish, and the catalog says that its session is not complete.
+    fn is_unfinished(&self, catalog: &Catalog) -> bool {
         self.is_last_whole(catalog).is_some()
     }
 

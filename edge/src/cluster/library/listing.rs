@@ -25,13 +25,6 @@ const FIRST_TIMEOUT: Duration = Duration::from_secs(6);
 /// A refresh asks for segments that began up to this long before the last known one, in milliseconds. Copies may arrive late.
 const LATE_MS: u64 = 60_000;
 
-/// After a publish ends, its last segment may take this long to be written, in milliseconds.
-const WRITTEN_MS: u64 = 3_000;
-
-/// How long a recording of a published stream counts as growing while no origin records it, in milliseconds: longer than a
-/// segment and the time until another origin takes over.
-const TAKEOVER_MS: u64 = 60_000;
-
 /// What the origins have said about a recording.
 #[derive(Clone, Default)]
 pub(super) struct Listing {
@@ -288,14 +281,8 @@ impl Answers {
             ..Found::default()
         };
         if why.is_none() {
-            let last = timeline.entries().last().map(|last| last.piece);
-            let last = last.filter(|last| !last.is_imported());
-            // If no origin records it, another one is about to take over.
-            let goes_on = head.published && timeline.is_unfinished(&catalog);
-            let wait_ms = if goes_on { TAKEOVER_MS } else { WRITTEN_MS };
-            let ended_ms = last.map(|last| last.wall_ms + last.duration_ms + wait_ms);
-            found.is_growing =
-                head.recording || ended_ms.is_some_and(|end| node::clock::now_ms() < end);
+            found.is_growing = head.recording
+                || timeline.may_grow(&catalog, head.published, node::clock::now_ms());
             let with_newest = self.newest.map(|newest| {
                 let all = timeline.entries().iter().map(|entry| entry.piece);
                 Arc::new(Timeline::of(&catalog, all.chain([newest])))
