@@ -65,7 +65,7 @@ pub fn is_boundary(frame: &Frame) -> bool {
 #[derive(Clone, Debug)]
 struct Entry {
     item: Sequenced,
-    /// When it was pushed, by the backlog's clock.
+    /// When it was pushed, by [`Clock::without_gaps`].
     at_ms: u64,
 }
 
@@ -172,7 +172,7 @@ impl Backlog {
     }
 
     /// Keeps the frames from `next` on, however old they are, for a reader that must get all of them. Media time may pass
-    /// at once: at a gap, or if a file is sent faster than it plays. The limits of bytes and frames still apply.
+    /// at once, if a file is sent faster than it plays. The limits of bytes and frames still apply.
     pub const fn hold(&mut self, next: Option<Position>) {
         self.held = next;
     }
@@ -478,10 +478,10 @@ impl Backlog {
         }
         self.is_multitrack |= flv::is_multitrack(&item.frame);
         self.configs.note(&item.frame, &self.limits);
-        let at_ms = self.clock.note(&item.frame);
+        let now = self.clock.note(&item.frame);
         if item.frame.kind == Kind::Video {
             self.video
-                .note(&item, at_ms, self.configs.frames(), &self.limits);
+                .note(&item, now, self.configs.frames(), &self.limits);
         }
         if is_boundary(&item.frame) {
             self.boundary = Some(item.at);
@@ -491,6 +491,7 @@ impl Backlog {
         if self.ring.len() == self.ring.capacity() {
             self.ring.reserve_exact(self.ring.len() / 8 + 8);
         }
+        let at_ms = self.clock.without_gaps();
         self.oldest.get_or_insert((item.at.seq, at_ms));
         self.ring.push_back(Entry { item, at_ms });
         self.concluded = false;
@@ -509,6 +510,39 @@ mod tests {
     use model::{FourCc, MediaTime};
 
     use super::*;
+    use crate::Cursor;
+
+    fn audio(time: u64) -> Frame {
+        Frame {
+            kind: Kind::Audio,
+            class: Class::Audio,
+            slot: Slot(0),
+            codec: FourCc::NONE,
+            time: MediaTime(time),
+            payload: bytes::Bytes::new(),
+        }
+    }
+
+    #[test]
+    fn gaps_in_the_timestamps_drop_no_unread_frames() {
+        for gap in [3_000, 7_990, 9_700, 59_000, 3_600_000] {
+            let (mut backlog, mut cursor) = (Backlog::default(), Cursor::join());
+            assert_eq!(backlog.read(&mut cursor), Read::Pending);
+            let times = [0, 20, gap, gap + 20, 2 * gap, 2 * gap + 20];
+            for time in times {
+                backlog.append(Epoch(1), audio(time));
+            }
+            let read = std::iter::from_fn(|| match backlog.read(&mut cursor) {
+                Read::Frame(item) => Some(item.frame.time.0),
+                Read::InForce { .. } | Read::Skipped { .. } | Read::Pending => None,
+            });
+            assert_eq!(read.collect::<Vec<_>>(), times);
+            for second in 1..=9 {
+                backlog.append(Epoch(1), audio(2 * gap + second * 1_000));
+            }
+            assert_eq!(backlog.len(), 9, "frames still expire after 8 s");
+        }
+    }
 
     #[test]
     fn the_frames_after_a_position_are_returned_only_without_a_gap() {
@@ -517,15 +551,7 @@ mod tests {
             ..Limits::DEFAULT
         });
         for time in 0..5 {
-            let frame = Frame {
-                kind: Kind::Audio,
-                class: Class::Audio,
-                slot: Slot(0),
-                codec: FourCc::NONE,
-                time: MediaTime(time),
-                payload: bytes::Bytes::new(),
-            };
-            backlog.append(Epoch(1), frame);
+            backlog.append(Epoch(1), audio(time));
         }
         let after = |epoch, seq| {
             let frames = backlog.after(Position {

@@ -10,6 +10,7 @@ use model::{Frame, Kind, MediaTime};
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
     now: u64,
+    without_gaps: u64,
     audio: Option<Progress>,
     video: Option<Progress>,
     data: Option<Progress>,
@@ -31,6 +32,9 @@ const REORDERED_MS: u64 = 1_000;
 /// do not lose earlier frames.
 const LEAP_MS: u64 = 60_000;
 
+/// A longer step between two frames is a gap, as after an encoder's stall.
+const GAP_MS: u64 = 2_000;
+
 /// Audio and video whose first timestamps are further apart have clocks of their own.
 const TOGETHER_MS: u64 = 10_000;
 
@@ -38,6 +42,12 @@ impl Clock {
     /// Milliseconds since the run began.
     pub(crate) const fn now(&self) -> u64 {
         self.now
+    }
+
+    /// As [`Self::now`], but each gap counts as [`GAP_MS`]. Frames expire by this time, because a gap passes in one push,
+    /// and readers may not have read the frames before it.
+    pub(crate) const fn without_gaps(&self) -> u64 {
+        self.without_gaps
     }
 
     /// Advances the clock by a frame, and returns the new time.
@@ -60,7 +70,14 @@ impl Clock {
             None if progress.time.0 - frame.time.0 < REORDERED_MS => {}
             None => progress.time = frame.time,
         }
-        self.now = self.now.max(progress.at);
+        let at = progress.at;
+        self.advance(at)
+    }
+
+    fn advance(&mut self, to: u64) -> u64 {
+        let step = to.saturating_sub(self.now);
+        self.without_gaps += step.min(GAP_MS);
+        self.now += step;
         self.now
     }
 
@@ -73,8 +90,7 @@ impl Clock {
             Kind::Video => self.video = Some(first),
             Kind::Data => self.data = Some(first),
         }
-        self.now = self.now.max(first.at);
-        self.now
+        self.advance(first.at)
     }
 
     /// The progress of a kind at its first timestamp.

@@ -22,7 +22,7 @@ pub struct Limits {
     /// the times below keep; it stops a publisher whose clock stands still.
     pub frames: usize,
     /// Milliseconds of media kept behind the head, unless [released](crate::Backlog::release). 8 s bridge a reader's stall or the change to
-    /// another origin.
+    /// another origin. A gap in the timestamps counts as at most 2 s.
     pub time_ms: u64,
     /// Milliseconds for which the newest key frame, and all behind it, is kept in any case, for
     /// readers that join: the greatest useful value of [`Cursor::join_within`]. The usual 250

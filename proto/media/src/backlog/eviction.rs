@@ -11,7 +11,7 @@ use crate::limits::cost;
 struct Expiry {
     /// Frames before this sequence number are released.
     released_before: u64,
-    /// Frames that were pushed before this time of the backlog's clock are too old.
+    /// Frames with an earlier [`Entry::at_ms`] are too old.
     old_before_ms: u64,
     /// Frames from this number on are held, or needed for joins.
     kept_from: u64,
@@ -77,7 +77,10 @@ impl Backlog {
         };
         Expiry {
             released_before: self.released.map_or(0, number),
-            old_before_ms: now.saturating_sub(self.limits.time_ms),
+            old_before_ms: self
+                .clock
+                .without_gaps()
+                .saturating_sub(self.limits.time_ms),
             kept_from: self.held.map_or(u64::MAX, number).min(join_point),
         }
     }

@@ -162,15 +162,20 @@ impl Backlog {
         if cursor.join_at == JoinAt::Head {
             return head_next;
         }
-        let near = |at_ms| self.clock.now() - at_ms <= u64::from(cursor.join_ms);
+        let near = |age_ms| age_ms <= u64::from(cursor.join_ms);
         let ahead = |key: &&Key| key.seq > floor || (key.seq == floor && exact.is_none());
-        let key = self.video.join_point().filter(|key| near(key.at_ms));
+        let key = self
+            .video
+            .join_point()
+            .filter(|key| near(self.clock.now() - key.at_ms));
         if let Some(key) = key.filter(ahead) {
             return Found::Join(Pinned::Key, at(key.seq));
         }
         // Otherwise it stays where it is, if that is not too old.
         if let Some(next) = exact
-            && self.entry(next).is_none_or(|entry| near(entry.at_ms))
+            && self
+                .entry(next)
+                .is_none_or(|entry| near(self.clock.without_gaps() - entry.at_ms))
         {
             return Found::Exact(next);
         }
