@@ -119,7 +119,10 @@ impl Senders {
         (uri, headers): (Uri, HeaderMap),
         is_head: bool,
     ) -> Result<Sender, Box<Response>> {
-        if uri.query().is_some_and(is_too_long) {
+        if uri
+            .query()
+            .is_some_and(|query| is_too_long(uri.path(), query))
+        {
             let why = format!(
                 "the query is longer than {HTTP_QUERY_MAX} bytes when percent-encoded: send long tokens in Authorization"
             );
@@ -464,10 +467,13 @@ fn too_many(peer: Peer) -> Response {
     )
 }
 
-/// Whether a query exceeds the limit. The percent-encoded length counts, because playlists repeat the query in that form.
-fn is_too_long(query: &str) -> bool {
+/// Whether a query exceeds the limit. For a playlist the percent-encoded length counts, because it repeats the query in that form.
+fn is_too_long(path: &str, query: &str) -> bool {
     /// Bytes for the `_HLS_` parameters of a blocking reload.
     const DIRECTIVES: usize = 128;
+    if !path.ends_with(".m3u8") {
+        return query.len() > HTTP_QUERY_MAX;
+    }
     // Percent-encoding at most triples the length.
     query.len() > HTTP_QUERY_MAX + DIRECTIVES
         || query.len() > HTTP_QUERY_MAX / 3
@@ -492,7 +498,14 @@ mod tests {
     const PROXY: &str = "10.0.0.2:5000";
 
     #[test]
+    fn a_query_that_no_playlist_repeats_is_measured_as_it_is() {
+        assert!(!is_too_long("/live/a.flv", &"|".repeat(4096)));
+        assert!(is_too_long("/live/a.flv", &"|".repeat(4097)));
+    }
+
+    #[test]
     fn the_longest_accepted_query_can_be_repeated_in_a_blocking_reload() {
+        let is_too_long = |query: &str| is_too_long("/live/a/low.m3u8", query);
         for (letter, most) in [("a", 4096), ("|", 1365), ("é", 682)] {
             let longest = letter.repeat(most);
             let repeated = segment::suffix(&longest).split_off(1);
