@@ -13,7 +13,10 @@ use crate::limits::TALLIED_MAX;
 
 /// Counts of all instances. Clones are the same.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Tally(Arc<Mutex<HashMap<AppInstance, Counts>>>);
+pub(crate) struct Tally(Arc<Mutex<ByInstance>>);
+
+/// The counts are boxed because a large table has thousands of empty slots.
+type ByInstance = HashMap<AppInstance, Box<Counts>>;
 
 /// The counts of one instance.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +96,7 @@ impl Meter {
 }
 
 impl Tally {
-    fn lock(&self) -> MutexGuard<'_, HashMap<AppInstance, Counts>> {
+    fn lock(&self) -> MutexGuard<'_, ByInstance> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -114,7 +117,7 @@ impl Tally {
             traffic: Traffic::default(),
         };
         change(&mut counts);
-        all.insert(at.clone(), counts);
+        all.insert(at.clone(), Box::new(counts));
     }
 
     /// A client was accepted.
@@ -137,7 +140,10 @@ impl Tally {
 
     /// All counts.
     pub(crate) fn read(&self) -> HashMap<AppInstance, Counts> {
-        self.lock().clone()
+        let all = self.lock();
+        all.iter()
+            .map(|(at, counts)| (at.clone(), **counts))
+            .collect()
     }
 }
 
