@@ -35,11 +35,13 @@ impl Timeline {
             return false;
         };
         let end_ms = last.wall_ms + last.duration_ms;
-        match (self.is_unfinished(catalog), is_published) {
-            (true, true) => now_ms < end_ms + TAKEOVER_MS,
-            (true, false) => now_ms < end_ms + WRITTEN_MS,
-            // Dates follow the timestamps, so a file that was sent faster than it plays ends in the future.
-            (false, _) => now_ms.abs_diff(end_ms) < WRITTEN_MS,
+        if is_published && self.is_unfinished(catalog) {
+            now_ms < end_ms + TAKEOVER_MS
+        } else if last.has_media() {
+            now_ms < end_ms + WRITTEN_MS
+        } else {
+            // The duration includes all pauses between the messages. If they were sent at once, `end_ms` may be hours ahead.
+            now_ms < last.wall_ms + WRITTEN_MS
         }
     }
 

@@ -56,6 +56,30 @@ fn until_file(edge: SocketAddr, stream: &str, is_wanted: impl Fn(&[u8]) -> bool)
     });
 }
 
+/// The times of the messages that a player gets before `Play.Complete`.
+fn play_board(edge: SocketAddr) -> Vec<u32> {
+    let mut player = NetStream::connect(edge);
+    // A buffer of two hours takes everything at once.
+    let buffer = [
+        &[0, 3][..],
+        &player.stream.to_be_bytes(),
+        &7_200_000_u32.to_be_bytes(),
+    ]
+    .concat();
+    player.raw.send(4, 0, 0, &buffer).unwrap();
+    player.say("play", &[Amf::text("board"), Amf::Number(0.0)]);
+    drawn(&player.until("Play.Complete").1)
+}
+
+#[test]
+fn an_hour_of_messages_that_was_sent_at_once_plays_to_its_end() {
+    let cluster = Cluster::start(1, 1);
+    let (edge, times) = (cluster.edges[0].addr, [0, 40, 3_600_000]);
+    end(publish(edge, "board", &times));
+    until_file(edge, "live/board", |it| drawn(&tags(it)) == times);
+    assert_eq!(play_board(edge), times);
+}
+
 #[test]
 fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() {
     let mut site = Site::start(1, 1);
@@ -81,17 +105,7 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
     let listed = site.edges[0].until("/recordings/live/board", |it| it["recording"] == false);
     assert_eq!(len(&listed["sessions"]), 1, "{listed}");
 
-    let mut player = NetStream::connect(edge);
-    // A buffer of two hours takes everything at once.
-    let buffer = [
-        &[0, 3][..],
-        &player.stream.to_be_bytes(),
-        &7_200_000_u32.to_be_bytes(),
-    ]
-    .concat();
-    player.raw.send(4, 0, 0, &buffer).unwrap();
-    player.say("play", &[Amf::text("board"), Amf::Number(0.0)]);
-    assert_eq!(drawn(&player.until("Play.Complete").1), times);
+    assert_eq!(play_board(edge), times);
 
     for file in ["board/index.m3u8", "board.mp4"] {
         let (status, why) = http::get(edge, &format!("/recordings/live/{file}")).unwrap();

@@ -7,8 +7,6 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, publish_once_fast};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, http, until, until_some};
 
-use crate::jobs::stage::encoder;
-
 const PATH: &str = "/recordings/live/a/index.m3u8";
 
 /// The media sequence number, the discontinuity number and the URL of each segment.
@@ -37,23 +35,6 @@ fn finished(edge: SocketAddr, discontinuities: usize) -> String {
         let count = text.matches("#EXT-X-DISCONTINUITY\n").count();
         (text.ends_with("#EXT-X-ENDLIST\n") && count == discontinuities).then_some(text)
     })
-}
-
-#[test]
-fn the_playlist_of_a_file_that_was_sent_at_once_ends_with_the_publish() {
-    let config = Settings::new("record.streams = ['live/*']");
-    let cluster = Cluster::start_configured(1, &config.args(), 1, &[]);
-    let url = cluster.url(0, "live", "a");
-    let five_minutes = format!(
-        "-f lavfi -i testsrc=s=64x48:r=2:d=300 -c:v libx264 -preset ultrafast -g 4 -f flv {url}"
-    );
-    for earlier in 0..2 {
-        encoder(Ffmpeg::Legacy, &five_minutes)
-            .wait(PLAYER)
-            .well("ffmpeg");
-        let text = finished(cluster.edges[0].addr, earlier);
-        assert_eq!(segments(&text).len(), 50 * (earlier + 1), "{text}");
-    }
 }
 
 #[test]

@@ -213,19 +213,19 @@ fn a_short_segment_is_listed_once_no_origin_can_replace_it() {
 }
 
 #[test]
-fn a_complete_session_does_not_grow_until_the_date_of_its_end() {
+fn only_an_unfinished_session_of_a_published_stream_waits_for_another_origin() {
     let mut world = recorded(2);
     let end_ms = world.stored[1].wall_ms + world.stored[1].duration_ms;
     let may_grow = |world: &World, is_published| {
         let timeline = Timeline::of(&world.catalog, world.stored.clone());
-        [end_ms - 600_000, end_ms, end_ms + 10_000, end_ms + 60_000]
+        [end_ms - 5_000, end_ms, end_ms + 10_000, end_ms + 60_000]
             .map(|now_ms| timeline.may_grow(&world.catalog, is_published, now_ms))
     };
     assert_eq!(may_grow(&world, true), [true, true, true, false]);
     assert_eq!(may_grow(&world, false), [true, true, false, false]);
     world.catalog.note_complete(world.open.epoch);
     for is_published in [true, false] {
-        assert_eq!(may_grow(&world, is_published), [false, true, false, false]);
+        assert_eq!(may_grow(&world, is_published), [true, true, false, false]);
     }
 }
 
