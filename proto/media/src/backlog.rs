@@ -65,7 +65,7 @@ pub fn is_boundary(frame: &Frame) -> bool {
 #[derive(Clone, Debug)]
 struct Entry {
     item: Sequenced,
-    /// When it was pushed, by [`Clock::without_gaps`].
+    /// The value of [`Clock::without_gaps`] when the frame was pushed.
     at_ms: u64,
 }
 

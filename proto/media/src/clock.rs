@@ -32,7 +32,7 @@ const REORDERED_MS: u64 = 1_000;
 /// do not lose earlier frames.
 const LEAP_MS: u64 = 60_000;
 
-/// A longer step between two frames is a gap, as after an encoder's stall.
+/// The longest step between two frames that is not a gap. An encoder's stall causes longer ones.
 const GAP_MS: u64 = 2_000;
 
 /// Audio and video whose first timestamps are further apart have clocks of their own.
