@@ -132,7 +132,7 @@ fn describe(answer: &Value, now: u64) -> String {
         .collect();
     if !unreported.is_empty() {
         lines.push(format!(
-            "\nNo report from: {}. They do not answer, or are older than release 0.4.0.",
+            "\nNo report from: {}. They do not answer.",
             unreported.join(", ")
         ));
     }

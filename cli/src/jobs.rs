@@ -195,9 +195,7 @@ impl Arguments for Pull {
             "url": url,
             "on_demand": self.on_demand,
             "copy_audio": self.copy_audio,
-            // A server of 0.3.0 refuses fields that it does not know.
-            // Last needed for release 0.3.0.
-            "drop_audio": self.drop_audio.then_some(true),
+            "drop_audio": self.drop_audio,
             "variant": self.variant,
             "fallback": given(&fallback?),
             "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,

@@ -4,7 +4,6 @@
 //! offered; [`job`] runs its attempts, and opens connections only under its [`lease`].
 
 mod align;
-mod compat;
 mod converter;
 pub(crate) mod exchange;
 mod fallback;

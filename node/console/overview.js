@@ -1,6 +1,6 @@
 // The overview: totals, their history, and the cluster.
 
-import { find, get } from "./api.js";
+import { get } from "./api.js";
 import { graph, menu, people } from "./graph.js";
 import { map } from "./map.js";
 import { problemCard } from "./problems.js";
@@ -74,10 +74,7 @@ function graphs() {
   async function refresh() {
     const seconds = period.select.value;
     if (loaded?.seconds !== seconds || performance.now() - loaded.at > HISTORY_MS) {
-      const now = (samples.at(-1)?.at_ms ?? Date.now()) / 1000;
-      // An origin of 0.3.0 has no history.
-      // Last needed for release 0.3.0.
-      const history = (await find(`/history?seconds=${seconds}`)) ?? { from: now - Number(seconds), to: now, step: 1, samples: [] };
+      const history = await get(`/history?seconds=${seconds}`);
       loaded = { seconds, at: performance.now(), history };
     }
     viewers.draw(series(loaded.history, (it) => ({ values: [it.viewers], peak: it.peak }), "viewers"));

@@ -25,11 +25,11 @@ export function verdict(summary) {
  * @param {Json} stream
  */
 export function health(stream) {
-  /** @type {Json[]} An origin of release 0.3.0 lists only warnings. */
-  const all = stream.problems ?? [];
+  /** @type {Json[]} */
+  const all = stream.problems;
   const serious = all.filter((it) => it.severity !== "info");
   if (serious.length === 0) {
-    return stream.warnings.length > all.length ? badge("warn", "Check encoder") : badge("good", "Live");
+    return badge("good", "Live");
   }
   const colour = serious.some((it) => it.severity === "critical") ? "bad" : "warn";
   return badge(colour, serious.every((it) => it.subject.kind === "stream") ? "Check encoder" : count(serious.length, "problem"));

@@ -15,7 +15,6 @@
 
 mod changes;
 mod commits;
-mod compat;
 mod driver;
 mod expulsion;
 mod founding;
@@ -48,13 +47,12 @@ pub use leadership::{Leadership, MemberState};
 
 pub(crate) use changes::unix_seconds;
 pub(crate) use commits::Commits;
-pub(crate) use compat::enable_rooms;
 pub(crate) use founding::{Discovery, ask};
 pub(crate) use handle::{Change, Changed, Input, RaftHandle, Refused, Stage};
 pub(crate) use peers::{AddressBook, Connector};
 pub(crate) use queue::{Queue, QueueEnd};
 pub(crate) use storage::DiskFault;
-pub(crate) use tables::{Update, enable, not_enabled};
+pub(crate) use tables::{Update, enable, enable_rooms, not_enabled};
 
 /// Inputs queued for the driver. Each is a batch, and senders wait for room.
 const INPUTS: usize = 256;

@@ -3,7 +3,6 @@
 pub(crate) mod access;
 pub(crate) mod apps;
 pub(crate) mod cluster;
-pub(crate) mod compat;
 pub(crate) mod detours;
 mod forward;
 pub(crate) mod jobs;

@@ -1,6 +1,5 @@
 //! The client of the admin API.
 
-mod compat;
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -47,9 +46,6 @@ pub(crate) struct Admin {
     /// The token that the node has accepted. Each wrong one counts towards its rate limit.
     #[arg(skip)]
     accepted: OnceLock<Secret>,
-    /// See [`compat::is_needed`].
-    #[arg(skip)]
-    needs_compat: OnceLock<bool>,
 }
 
 /// The admin port of a node on this machine.
@@ -117,14 +113,9 @@ impl Admin {
         target: &str,
         body: Bytes,
     ) -> Result<ApiReply, Failure> {
-        if compat::is_needed(self, timeout).await?
-            && let Some(reply) = compat::call(self, timeout, &method, target, &body).await?
-        {
-            return Ok(compat::explain_missing_route(reply));
-        }
         let request = HttpRequest::new(method, format!("/api/v1{target}")).with_body(body);
         let (status, body) = self.ask(timeout, &request).await?;
-        Ok(compat::explain_missing_route(reply(status, body)))
+        Ok(reply(status, body))
     }
 
     /// A whole list, and the nodes that have not answered. `query` has the page's `limit`, and may have a filter.

@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use http::Method;
+use http::{Method, StatusCode};
 use indicatif::ProgressBar;
 use node::admin::bodies;
 use recording::{ImportQueue, Imported, Importer};
@@ -12,7 +12,6 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use crate::exit::Failure;
-use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::{Progress, clock};
 use crate::tags::Tags;
@@ -22,13 +21,6 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Imports an FLV file; `-` is standard input.
 pub(super) async fn import(path: &Path, stream: &str, admin: &Admin) -> Result<(), Failure> {
-    // A server of release 0.3.0 would replace it.
-    // Last needed for release 0.3.0.
-    let is_in_the_way = |it: &serde_json::Value| it["stream"] == stream && it["importing"] != true;
-    if items(&super::list(admin).await?).any(is_in_the_way) {
-        let why = "there is a recording of it. To replace it, delete it first";
-        return Err(Failure::Refused(format!("{stream}: {why}")));
-    }
     if path != Path::new("-") {
         return send(&mut Tags::open(path)?, stream, admin).await;
     }
@@ -121,5 +113,9 @@ async fn store(segment: Imported, stream: &str, admin: &Admin) -> Result<(), Fai
     let stored = admin
         .call(PATIENCE, Method::PUT, &target, file.into())
         .await?;
-    stored.value().map(drop).map_err(Failure::Unhealthy)
+    let is_refused = stored.status == StatusCode::CONFLICT.as_u16();
+    stored.value().map(drop).map_err(|why| match is_refused {
+        true => Failure::Refused(format!("{stream}: {why}")),
+        false => Failure::Unhealthy(why),
+    })
 }

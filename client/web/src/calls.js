@@ -2,7 +2,6 @@
 // `proto/session/src/client/calls.rs` is the same machine in Rust.
 
 import { Writer } from "./amf.js";
-import { causeOfDescription } from "./compat.js";
 import { copyOf } from "./events.js";
 import { StatusError } from "./status.js";
 
@@ -49,7 +48,7 @@ const undecided = () =>
   new StatusError({ code: "NetConnection.Call.Undecided", description: "It is not known whether the call has taken effect." });
 
 /** The code of the cause of a failed call. @param {Error & {info?: Partial<Info>}} error */
-const causeOf = (error) => error.info?.selvageCause ?? causeOfDescription(error.message);
+const causeOf = (error) => error.info?.selvageCause ?? "";
 
 /** Calls in both directions, which arrive once even if a connection is lost. */
 export class Calls {

@@ -2,7 +2,6 @@
 
 import { UNCALLABLE, call } from "./call.js";
 import { Calls } from "./calls.js";
-import { looksDismissed } from "./compat.js";
 import { hostOf } from "./connection.js";
 import { Edge } from "./edge.js";
 import { Emitter } from "./emitter.js";
@@ -424,7 +423,7 @@ function newSession() {
 const unreachable = () => new StatusError({ code: CALL_FAILED, description: "no edge can be reached" });
 
 /** Whether the script has rejected, redirected or disconnected the client. @param {Partial<Info> | undefined} info */
-const isDismissal = (info) => (info?.selvageCause ? info.selvageCause === "dismissed" : looksDismissed(info ?? {}));
+const isDismissal = (info) => info?.selvageCause === "dismissed";
 
 /** Why edges have no connection. @param {Edge[]} edges */
 function reasonsOf(edges) {

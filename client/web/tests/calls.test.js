@@ -7,7 +7,7 @@ import { connect, idle } from "./edges.js";
 
 const [FAILED, UNDECIDED, REPEATED] = ["NetConnection.Call.Failed", "NetConnection.Call.Undecided", "repeated"];
 
-/** The codes, the sentences of release 0.3.0, and what becomes of the call. */
+/** The codes, their usual descriptions, and what becomes of the call. */
 const CAUSES = [
   ["unreachable", "The application cannot be reached now.", REPEATED],
   ["lost", "The server of the application was lost. The call may have been carried out.", REPEATED],
@@ -32,10 +32,6 @@ async function outcome(t, info) {
 for (const [selvageCause, description, expected] of CAUSES) {
   test(`the code ${selvageCause} decides, whatever the description`, async (t) => {
     assert.equal(await outcome(t, { selvageCause, description: "Other words." }), expected);
-  });
-
-  test(`the sentence for ${selvageCause} decides if there is no code`, async (t) => {
-    assert.equal(await outcome(t, { description }), expected);
   });
 
   test(`a script that fails with the sentence for ${selvageCause} is not called again`, async (t) => {

@@ -10,7 +10,6 @@ const [CLOSED, REJECTED] = ["NetConnection.Connect.Closed", "NetConnection.Conne
 
 for (const [name, info, isFinal] of [
   ["a dismissal by the script", { code: CLOSED, selvageCause: "dismissed" }, true],
-  ["a dismissal in release 0.3.0", { code: CLOSED, description: "The application has closed the connection." }, true],
   ["an expired token", { code: CLOSED, description: "the token has expired" }, false],
 ]) {
   test(`${name} is ${isFinal ? "" : "not "}final`, async (t) => {

@@ -2,9 +2,8 @@
 //!
 //! * Changes of keys go to the origin as hashes, so that no secret crosses a link, and return when the edge knows them.
 //! * A kick closes the edge's own clients first, which also works without an origin.
-//! * Without an origin that knows problems and events, the edge lists its own.
+//! * Without an origin, the edge lists its own.
 
-mod compat;
 
 use std::sync::Arc;
 
@@ -48,12 +47,11 @@ impl Backend {
                 ApiReply::of(Err(error.clone().into_parts()))
             }
             Ok(Request::DeleteRecording(key)) => {
-                let key = key.clone();
-                let reply = operate::within(CALL_TIMEOUT, self.pass_on(request, call)).await;
-                self.library.forget(&key);
+                let reply = operate::within(CALL_TIMEOUT, self.pass_on(call)).await;
+                self.library.forget(key);
                 reply
             }
-            Ok(Request::Problems(stream, page)) => match self.ask_current(call).await {
+            Ok(Request::Problems(stream, page)) => match self.ask_origin(call).await {
                 Some(reply) => reply,
                 None => {
                     let known = Known {
@@ -63,7 +61,7 @@ impl Backend {
                     ApiReply::new(200, &known.list(stream.as_ref(), page))
                 }
             },
-            Ok(Request::EventLog(wanted)) => match self.ask_current(call).await {
+            Ok(Request::EventLog(wanted)) => match self.ask_origin(call).await {
                 Some(reply) => reply,
                 // The edge knows no other node's events, so it would count them as lost.
                 None if wanted.resumes => ApiReply::error(503, "unavailable", "no origin answers"),
@@ -75,31 +73,20 @@ impl Backend {
                 ),
             },
             Ok(Request::Deploy { .. } | Request::Import(_)) => {
-                operate::within(DEPLOY_TIMEOUT, self.pass_on(request, call)).await
+                operate::within(DEPLOY_TIMEOUT, self.pass_on(call)).await
             }
             // An origin of a later release may know a request that this edge does not.
-            Ok(_) | Err(_) => operate::within(CALL_TIMEOUT, self.pass_on(request, call)).await,
+            Ok(_) | Err(_) => operate::within(CALL_TIMEOUT, self.pass_on(call)).await,
         }
     }
 
-    /// The response of an origin that has problems and events.
-    async fn ask_current(&self, call: ApiCall) -> Option<ApiReply> {
-        let origin = Origin::choose(&self.channels, |it| !compat::is_needed(it))
-            .await
-            .ok()?;
-        let reply = operate::within(CALL_TIMEOUT, origin.call(call)).await;
+    /// The response of an origin; `None` if none is available.
+    async fn ask_origin(&self, call: ApiCall) -> Option<ApiReply> {
+        let reply = operate::within(CALL_TIMEOUT, self.pass_on(call)).await;
         (reply.status != 503).then_some(reply)
     }
 
-    async fn pass_on(
-        &self,
-        request: Result<Request, Error>,
-        call: ApiCall,
-    ) -> Result<ApiReply, Error> {
-        let origin = Origin::choose(&self.channels, |_| true).await?;
-        match compat::is_needed(&origin) {
-            true => node::task::boxed(compat::answer(self, origin, request?, call)).await,
-            false => origin.call(call).await,
-        }
+    async fn pass_on(&self, call: ApiCall) -> Result<ApiReply, Error> {
+        Origin::choose(&self.channels).await?.call(call).await
     }
 }

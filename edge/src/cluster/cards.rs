@@ -117,9 +117,7 @@ impl Cards {
     }
 
     async fn fetch(&self, name: &ChannelName, part: &str) -> Option<Value> {
-        // An origin of 0.3.0 names no version, and has no channels.
-        // Last needed for release 0.3.0.
-        let origin = Origin::choose(self.origins.as_ref()?, |it| !it.version.is_empty());
+        let origin = Origin::choose(self.origins.as_ref()?);
         let call = ApiCall::get(&format!("/channels/{name}/{part}"));
         let reply = Box::pin(async { origin.await?.call(call).await }).await;
         reply.ok()?.value().ok()

@@ -3,7 +3,6 @@
 //! Each origin has some pieces of a recording, so all are asked, and the answers are joined. Pieces that are played are
 //! kept in memory for others. All of that happens in a thread of its own: live streams do not wait for recordings.
 
-mod compat;
 mod files;
 mod kept;
 mod listing;

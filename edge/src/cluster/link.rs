@@ -6,7 +6,6 @@
 //! placement of streams. When the stream breaks, the task connects again. Each connection has its own
 //! [`LinkHandle`], so that nothing meant for the old one reaches the new one.
 
-mod compat;
 pub(crate) mod name_check;
 mod subscription;
 mod traffic;
@@ -350,7 +349,6 @@ pub(crate) async fn keep(
 struct Connection {
     origin: OriginId,
     members: Option<v1::Members>,
-    takes_tails: bool,
     out: mpsc::Sender<v1::ToOrigin>,
     incoming: Incoming,
     /// The origin is in this process.
@@ -421,7 +419,6 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
     Ok(Connection {
         origin,
         members: welcome.members,
-        takes_tails: welcome.takes_tails,
         out,
         incoming,
         is_direct,
@@ -441,7 +438,6 @@ async fn serve(
         out,
         mut incoming,
         is_direct,
-        takes_tails,
         ..
     } = connection;
     let (commands, mut inbox) = mpsc::unbounded_channel();
@@ -458,7 +454,6 @@ async fn serve(
         origin,
         address: address.clone(),
         is_direct,
-        takes_tails,
     };
     let result = tokio::select! {
         result = traffic::write(&mut inbox, &out, &routes, &link, &ends, receivers) => result,

@@ -24,30 +24,22 @@ pub(crate) const DEPLOY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The origin that gets a request. No other one gets it, since a change without a response may have been made.
 pub(crate) struct Origin {
-    pub(crate) channel: Timed<Channel>,
-    /// See [`fabric::v1::ApiReply::version`].
-    pub(crate) version: String,
+    channel: Timed<Channel>,
 }
 
 impl Origin {
-    /// The first origin that `fits` and has a leader, or else any that fits. A paused origin is not chosen: it would carry out the
+    /// The first origin that has a leader, or else any. A paused origin is not chosen: it would carry out the
     /// request when it wakes, and might delete a later recording.
-    pub(crate) async fn choose(
-        channels: &Channels,
-        fits: fn(&Self) -> bool,
-    ) -> Result<Self, Error> {
+    pub(crate) async fn choose(channels: &Channels) -> Result<Self, Error> {
         let ask = |(_, channel): (_, Timed<Channel>)| async move {
             let mut client = OperateClient::new(channel.clone());
             let reply = client.call(fabric::v1::ApiCall::default()).await.ok()?;
-            let fabric::v1::ApiReply {
-                status, version, ..
-            } = reply.into_inner();
-            Some((Self { channel, version }, status == 200))
+            Some((Self { channel }, reply.get_ref().status == 200))
         };
         let mut asked: FuturesUnordered<_> = channels.all().into_iter().map(ask).collect();
         let (until, mut any) = (Instant::now() + CHOICE_TIMEOUT, None);
         while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
-            match answer.filter(|(origin, _)| fits(origin)) {
+            match answer {
                 Some((origin, true)) => return Ok(origin),
                 Some((origin, false)) => any = Some(origin),
                 None => {}

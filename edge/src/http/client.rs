@@ -23,7 +23,6 @@ pub(super) const MODULES: &[(&str, &str, &str)] = modules![
     "chunks.js"
     "clock.js"
     "codecs.js"
-    "compat.js"
     "configuration.js"
     "connection.js"
     "edge.js"

@@ -332,9 +332,7 @@ impl Job {
     }
 
     fn is_for_viewers(&self) -> bool {
-        // A leader of 0.3.0 does not say so.
-        // Only the check of `on_demand` expires. Last needed for release 0.3.0.
-        self.rule.about.on_demand || self.is_for_viewers.load(Ordering::Relaxed)
+        self.is_for_viewers.load(Ordering::Relaxed)
     }
 
     pub(super) fn longest_pause(&self) -> Duration {

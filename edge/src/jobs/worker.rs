@@ -10,7 +10,7 @@ use fabric::v1::jobs_client::JobsClient;
 use jobs::conversion::Conversion;
 use jobs::fallback::DEFAULT_RULE;
 use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER};
-use jobs::wire::{CHECKING_FFMPEG, Command, JobId, KEEPS_RULES, Offer, Plan, Report, Role, State};
+use jobs::wire::{CHECKING_FFMPEG, Command, JobId, Offer, Plan, Report, Role, State};
 use jobs::{About, Catalog, Kind, Rule};
 use model::Backoff;
 use node::failure::Failure;
@@ -29,7 +29,6 @@ use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Level, info, warn};
 
-use super::compat::EarlierOrigins;
 use super::job::{Context, Job};
 use super::reloading::Configured;
 use super::{align, exchange, fallback, ffmpeg, opus, pull, push, transcode};
@@ -97,7 +96,7 @@ struct Link {
     out: mpsc::Sender<Bytes>,
     incoming: tonic::Streaming<JobMessage>,
     /// The rules that the origin has; `None` if it needs them in each report.
-    kept: Option<Rules>,
+    kept: Rules,
 }
 
 /// Takes the commands of all origins. Only plans and restarts wait for the worker, which may be busy. Clones are the same.
@@ -106,7 +105,6 @@ struct Inbox {
     commands: mpsc::Sender<Command>,
     running: Running,
     leases: Option<Leases>,
-    earlier: EarlierOrigins,
 }
 
 impl Inbox {
@@ -114,7 +112,7 @@ impl Inbox {
         match command {
             Command::Plan(_) | Command::Restart(_) => self.commands.send(command).await?,
             Command::Heard => {
-                if let Some(leases) = self.leases.as_ref().filter(|_| self.earlier.is_empty()) {
+                if let Some(leases) = &self.leases {
                     leases.rest_for(REST_AFTER_ANSWER);
                 }
             }
@@ -295,7 +293,6 @@ impl Worker {
             commands,
             running: self.running.clone(),
             leases: self.context.leases.clone(),
-            earlier: EarlierOrigins::default(),
         };
         let mut links = PerAddress::new(addresses);
         let attend = |address, listed| {
@@ -347,7 +344,6 @@ impl Worker {
         }
         self.plan = Some(plan.clone());
         self.offer_default_fallback(plan.rules.iter().any(|it| it.kind == Kind::Push));
-        jobs::compat::offer_exchanges(&mut plan, &self.report);
         let Plan {
             cluster,
             rules,
@@ -552,12 +548,11 @@ async fn attend(
         let incoming = client
             .attend(ReceiverStream::new(outgoing).map(|json| JobMessage { json }))
             .await?;
-        let keeps_rules = incoming.metadata().contains_key(KEEPS_RULES);
         Ok::<_, Failure>(Link {
             reports,
             out,
             incoming: incoming.into_inner(),
-            kept: keeps_rules.then_some(first.rules),
+            kept: first.rules,
         })
     };
     let serve = |link: Link| async move {
@@ -567,12 +562,11 @@ async fn attend(
             mut incoming,
             mut kept,
         } = link;
-        let _earlier = kept.is_none().then(|| inbox.earlier.add());
         let send = async {
             while let (Ok(()), Ok(room)) = (reports.changed().await, out.reserve().await) {
                 let next = reports.borrow_and_update().clone();
-                room.send(next.encode(kept.as_ref()));
-                kept = kept.take().map(|_| next.rules);
+                room.send(next.encode(Some(&kept)));
+                kept = next.rules;
             }
             Ok(())
         };

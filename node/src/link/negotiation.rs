@@ -13,11 +13,14 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tower::{Layer, Service, ServiceExt as _};
 
-use super::{Mismatch, Peer, Release, compat, refusals};
+use super::{Mismatch, Peer, Release, refusals};
 use crate::task::Boxed;
 
 /// Marks a request as a probe, whatever its path.
 const PROBE: &str = "selvage-probe";
+
+/// A server that announces nothing would carry out the probe, so this method has no side effects.
+const PROBE_PATH: &str = "/selvage.fabric.v1.Recordings/Health";
 
 /// The server's release, in the response to a probe.
 const RELEASE: &str = "selvage-release";
@@ -38,7 +41,7 @@ pub(super) fn announcement() -> HeaderValue {
 pub(super) async fn probe(channel: Channel) -> Result<Release, Status> {
     // One gRPC message without fields.
     let body = Body::new(axum::body::Body::from(vec![0; 5]));
-    let request = Request::post(compat::PROBE_PATH)
+    let request = Request::post(PROBE_PATH)
         .header(CONTENT_TYPE, "application/grpc")
         .header(TE, "trailers")
         .header(PROBE, "1")
@@ -47,21 +50,23 @@ pub(super) async fn probe(channel: Channel) -> Result<Release, Status> {
     let response = channel.oneshot(request).await;
     let response = response.map_err(|error| Status::from_error(error.into()))?;
     let announced = response.headers().get(RELEASE);
-    match announced.and_then(|value| Release::parse(value.as_bytes())) {
-        Some(release) => Ok(release),
-        None => compat::release_of(Status::from_header_map(response.headers())),
+    if let Some(release) = announced.and_then(|value| Release::parse(value.as_bytes())) {
+        return Ok(release);
+    }
+    match Status::from_header_map(response.headers()) {
+        Some(status) if status.code() != Code::Unimplemented => Err(status),
+        Some(_) | None => Ok(Release::UNANNOUNCED),
     }
 }
 
 /// Logs that a peer is refused, and returns the error for its call. Nodes of all releases report this code.
-pub fn refuse(peer: Option<&Peer>, mismatch: Mismatch) -> Status {
+fn refuse(peer: Option<&Peer>, mismatch: Mismatch) -> Status {
     let reason = mismatch.to_string();
     refusals::log(peer.and_then(|peer| peer.addr), &reason);
     Status::unauthenticated(reason)
 }
 
-/// The layer of a server that answers probes and refuses calls of incompatible releases. Services find the [`Release`] of
-/// a caller that has announced it among the extensions of the request.
+/// The layer of a server that answers probes and refuses calls of incompatible releases.
 #[derive(Clone, Copy, Debug)]
 pub struct Negotiate;
 
@@ -90,8 +95,8 @@ where
         self.0.poll_ready(cx)
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        match intercept(&mut request) {
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        match intercept(&request) {
             Some(response) => Box::pin(std::future::ready(Ok(response))),
             None => Box::pin(self.0.call(request)),
         }
@@ -99,7 +104,7 @@ where
 }
 
 /// The response, if the request is a probe or is refused.
-fn intercept(request: &mut Request<Body>) -> Option<Response<Body>> {
+fn intercept(request: &Request<Body>) -> Option<Response<Body>> {
     let agent = request.headers().get(USER_AGENT);
     let announced = agent.and_then(|value| Release::parse(value.as_bytes()));
     let (path, is_probe) = (request.uri().path(), request.headers().contains_key(PROBE));
@@ -107,10 +112,7 @@ fn intercept(request: &mut Request<Body>) -> Option<Response<Body>> {
     let status = match Release::THIS.check(announced.unwrap_or(Release::UNANNOUNCED)) {
         Err(mismatch) if is_peer => refuse(request.extensions().get(), mismatch),
         Ok(()) if is_probe => Status::new(Code::Ok, ""),
-        Ok(()) | Err(_) => {
-            request.extensions_mut().insert(announced?);
-            return None;
-        }
+        Ok(()) | Err(_) => return None,
     };
     let mut response = status.into_http();
     response.headers_mut().insert(RELEASE, announcement());

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The oldest release that this one works with in a cluster: the last line of `tools/releases.txt`.
-const OLDEST: Version = Version::new(0, 3, 0);
+const OLDEST: Version = Version::new(0, 4, 0);
 
 /// A version number, such as `0.4.0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -72,14 +72,11 @@ impl Release {
         oldest: OLDEST,
     };
 
-    /// The newest release that announces nothing.
-    pub(super) const UNANNOUNCED: Self = Self::unannounced(Version::new(0, 3, 0));
-
-    /// A release that announces nothing. Such a release refuses no peer.
-    pub const fn unannounced(version: Version) -> Self {
-        let oldest = Version::new(0, 0, 0);
-        Self { version, oldest }
-    }
+    /// The newest release that announces nothing. Such a release refuses no peer.
+    pub(super) const UNANNOUNCED: Self = Self {
+        version: Version::new(0, 3, 0),
+        oldest: Version::new(0, 0, 0),
+    };
 
     /// Checks that nodes of the two releases work together. The order does not matter.
     ///

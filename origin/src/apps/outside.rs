@@ -4,7 +4,6 @@
 
 mod address;
 mod calls;
-mod compat;
 mod ends;
 mod groups;
 mod ingest;

@@ -37,18 +37,12 @@ pub(crate) struct Pipes(Arc<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    links: Mutex<BTreeMap<u64, Edge>>,
+    links: Mutex<BTreeMap<u64, EdgeLink>>,
     pipes: Asked<DuplexStream>,
     ingests: Asked<IngestCall>,
     last: AtomicU64,
 }
 
-#[derive(Clone)]
-struct Edge {
-    link: EdgeLink,
-    /// See `ToApps.ingests`.
-    has_ingest: bool,
-}
 
 /// The calls that edges were asked for, by their numbers.
 type Asked<T> = Mutex<HashMap<u64, oneshot::Sender<T>>>;
@@ -76,8 +70,8 @@ async fn first_message<T>(incoming: &mut Streaming<T>) -> Result<Option<T>, Stat
 }
 
 impl Pipes {
-    pub(crate) fn add(&self, link: EdgeLink, has_ingest: bool) {
-        lock(&self.0.links).insert(link.number, Edge { link, has_ingest });
+    pub(crate) fn add(&self, link: EdgeLink) {
+        lock(&self.0.links).insert(link.number, link);
     }
 
     pub(crate) fn remove(&self, link: &EdgeLink) {
@@ -86,7 +80,7 @@ impl Pipes {
 
     /// Connects to one of the edges; `None` if none answers.
     pub(super) async fn open(&self) -> Option<DuplexStream> {
-        self.ask(&self.0.pipes, |_| true, Action::Pipe).await
+        self.ask(&self.0.pipes, Action::Pipe).await
     }
 
     /// Asks one of the edges to publish a stream; `None` if none answers.
@@ -97,25 +91,19 @@ impl Pipes {
                 ..request.clone()
             })
         };
-        self.ask(&self.0.ingests, |edge| edge.has_ingest, action)
+        self.ask(&self.0.ingests, action)
             .await
     }
 
-    /// Whether one of the edges lacks `Apps.Ingest`.
-    pub(super) fn has_edge_without_ingest(&self) -> bool {
-        lock(&self.0.links).values().any(|edge| !edge.has_ingest)
-    }
 
-    /// Asks the edges that are able for a call, one after the other.
+    /// Asks the edges for a call, one after the other.
     async fn ask<T>(
         &self,
         asked: &Asked<T>,
-        is_able: fn(&Edge) -> bool,
         action: impl Fn(u64) -> Action,
     ) -> Option<T> {
-        let edges: Vec<Edge> = lock(&self.0.links)
+        let edges: Vec<EdgeLink> = lock(&self.0.links)
             .values()
-            .filter(|edge| is_able(edge))
             .cloned()
             .collect();
         let first = self.0.last.fetch_add(1, Ordering::Relaxed);
@@ -127,7 +115,6 @@ impl Pipes {
             let (answer, answered) = oneshot::channel();
             lock(asked).insert(number, answer);
             edges[place % edges.len()]
-                .link
                 .send(Vec::new(), action(number));
             let answered = tokio::time::timeout(PATIENCE, answered).await;
             lock(asked).remove(&number);

@@ -11,7 +11,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::body::Body;
 use tonic::service::InterceptorLayer;
-use tower::util::{MapRequestLayer, MapResponseLayer};
+use tower::util::MapResponseLayer;
 
 use super::{Origin, RunError};
 use crate::apps::Apps;
@@ -181,10 +181,8 @@ impl Origin {
         let media =
             service::media::Service::new(id.clone(), hub.clone(), recorder.clone(), raft.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
-        let old_edges = service::compat::OldEdges::default();
         let member = raft.clone();
         let grpc = node::link::server(&config.link)
-            .layer(MapRequestLayer::new(move |call| old_edges.guard(call)))
             .layer(node::telemetry::Extract)
             .layer(Calls::answered(&metrics))
             .layer(MapResponseLayer::new(|answer: axum::http::Response<_>| {

@@ -10,7 +10,6 @@ use access::channel::{ChannelName, Role};
 use api::channels::{
     self, CHANNELS_MAX, ChannelRequest, Row, Settings, View, name_rule, stream_key, unknown,
 };
-use api::compat::check_releases;
 use api::live::check_confirmed;
 use api::{Error, Page};
 use bytes::Bytes;
@@ -121,7 +120,6 @@ impl Running {
 
     async fn create_channel(&self, name: &ChannelName, settings: Settings) -> Result<Value, Error> {
         self.check_retention(&settings)?;
-        check_releases(&self.nodes().await?)?;
         if self.raft.tables().rows::<Row>().count() >= CHANNELS_MAX {
             return Err(Error::Refused(format!(
                 "there are {CHANNELS_MAX} channels already"
@@ -157,9 +155,6 @@ impl Running {
     async fn change_channel(&self, name: &ChannelName, settings: Settings) -> Result<Value, Error> {
         self.check_retention(&settings)?;
         let closes = settings.is_private.filter(|is_private| *is_private);
-        if closes.is_some() || settings.keep_seconds.is_some() {
-            check_releases(&self.nodes().await?)?;
-        }
         let mut unconfirmed = self.set_private(name, closes).await?;
         let change = |row: Option<Row>| row.map(|row| settings.apply(row));
         decided(CHANGE_TIMEOUT, self.raft.update(name.as_str(), change)).await?;

@@ -19,7 +19,6 @@ use serde_json::Value;
 use tonic::{Code, Request, Status};
 
 use super::running::Running;
-use crate::service::compat::Withheld;
 
 /// How long one origin may take to send or store a segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -127,7 +126,7 @@ impl Running {
                 let messages = match other {
                     None => self
                         .recordings
-                        .read(Withheld::nothing(Request::new(query.clone())))
+                        .read(Request::new(query.clone()))
                         .await?
                         .into_inner(),
                     Some(channel) => {

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use api::Error;
-use api::compat::check_releases;
 use api::recordings::{incomplete, nothing};
 use api::sessions::{Reports, SessionRequest, show, show_ticket};
 use fabric::v1::RecordingQuery;
@@ -102,9 +101,6 @@ impl Running {
         title: Option<Title>,
         is_hidden: Option<bool>,
     ) -> Result<Value, Error> {
-        if is_hidden == Some(true) {
-            check_releases(&self.nodes().await?)?;
-        }
         let newest = self.current_row(key).await?.catalog.last;
         let listed = self.listed(key, 0).await?;
         listed.check_changeable()?;
@@ -138,7 +134,6 @@ impl Running {
     }
 
     async fn delete_session(&self, key: &StreamKey, selector: Selector) -> Result<Value, Error> {
-        check_releases(&self.nodes().await?)?;
         let listed = self.listed(key, u64::MAX).await?;
         listed.check_changeable()?;
         let recorder = self.recordings.recorder();
@@ -152,7 +147,6 @@ impl Running {
 
     /// Returns when the last segment is written.
     async fn stop_session(&self, key: &StreamKey) -> Result<Value, Error> {
-        check_releases(&self.nodes().await?)?;
         let sessions = self.recordings.recorder().sessions();
         let row = self.current_row(key).await?;
         let not_recorded = || Error::Refused(format!("{} is not being recorded", key.path()));

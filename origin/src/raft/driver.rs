@@ -461,8 +461,6 @@ impl Driver {
                 Output::Role { role, term, leader } => self.handle_role(role, term, leader),
             }
         }
-        let has_rooms = self.member.ledger().rooms_enabled().is_some();
-        self.raft.set_has_rooms(has_rooms);
         self.traces.end(*self.lead.borrow());
     }
 

@@ -180,7 +180,6 @@ struct Inner {
     book: AddressBook,
     dial: Connector,
     rivals: Rivals,
-    has_rooms: AtomicBool,
     rooms_wanted: Notify,
 }
 
@@ -207,7 +206,6 @@ impl RaftHandle {
             book,
             dial,
             rivals: Rivals::default(),
-            has_rooms: AtomicBool::new(false),
             rooms_wanted: Notify::new(),
         }))
     }
@@ -240,14 +238,7 @@ impl RaftHandle {
         &self.0.rivals
     }
 
-    /// Whether operations on shared objects are enabled.
-    pub(super) fn has_rooms(&self) -> bool {
-        self.0.has_rooms.load(Ordering::Relaxed)
-    }
 
-    pub(super) fn set_has_rooms(&self, is_enabled: bool) {
-        self.0.has_rooms.store(is_enabled, Ordering::Relaxed);
-    }
 
     /// The signal that an edge waits for increments, appends and presence to be enabled.
     pub(super) fn rooms_wanted(&self) -> &Notify {

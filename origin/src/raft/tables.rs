@@ -279,6 +279,22 @@ pub(crate) fn not_enabled() -> Status {
     Status::failed_precondition("the cluster has not enabled its replicated tables yet")
 }
 
+/// Enables increments, appends and presence when an edge first asks for them. Edges ask again until that has happened.
+///
+/// A running member of an unsupported release holds that back, because it would skip the new entries.
+pub(crate) async fn enable_rooms(raft: RaftHandle) {
+    loop {
+        raft.rooms_wanted().notified().await;
+        match raft.incompatible_member().await {
+            None => raft.tell_log(Question::EnableRooms),
+            Some((origin, why)) => {
+                warn!(origin, %why, "increments, appends and presence are not enabled yet");
+                tokio::time::sleep(ENABLE_EVERY).await;
+            }
+        }
+    }
+}
+
 /// Enables tables and leases when this origin leads.
 ///
 /// A member of 0.2.0 or older holds that back while it runs: a leader of 0.3.0 would pass it the new entries, which it

@@ -103,13 +103,13 @@ impl Service {
                 message = incoming.message() => message,
             };
             let Ok(Some(ToApps {
-                events, ingests, ..
+                events, ..
             })) = message
             else {
                 break;
             };
             if !std::mem::replace(&mut is_known, true) {
-                self.apps.pipes().add(link.clone(), ingests);
+                self.apps.pipes().add(link.clone());
             }
             for ToApp { client, event } in events {
                 if let Some(event) = event {

@@ -56,13 +56,10 @@ struct State {
 
 struct Edge {
     commands: mpsc::Sender<JobMessage>,
-    /// See [`Report::keeps_rules`].
-    keeps_rules: bool,
     /// The version of the rules and the plan that this origin, as the leader, has last sent to the edge.
     plan: Option<(u64, Plan)>,
-    /// The successors that the edge was last told of; `None` for an edge of 0.3.0.
-    /// Only the `None` case expires. Last needed for release 0.3.0.
-    successors: Option<Vec<(JobId, u64)>>,
+    /// The successors that the edge was last told of.
+    successors: Vec<(JobId, u64)>,
 }
 
 /// A rule from the API, with its secrets.
@@ -498,7 +495,7 @@ impl State {
                 break;
             }
             let has_rules =
-                edge.keeps_rules && edge.plan.as_ref().is_some_and(|it| it.0 == version);
+                edge.plan.as_ref().is_some_and(|it| it.0 == version);
             let sent = match has_rules {
                 true => plan.1.clone(),
                 false => scheduler.plan(name, mark),
@@ -518,10 +515,10 @@ impl State {
         let mut all = self.scheduler.successors();
         for (name, edge) in &mut self.edges {
             let successors = all.remove(name.as_str()).unwrap_or_default();
-            if let Some(told) = edge.successors.as_mut().filter(|it| **it != successors) {
+            if edge.successors != successors {
                 let json = Command::Superseded(successors.clone()).encode();
                 if edge.commands.try_send(JobMessage { json }).is_ok() {
-                    *told = successors;
+                    edge.successors = successors;
                 }
             }
         }
@@ -568,9 +565,8 @@ impl Jobs for Service {
         let (service, name, own) = (self.clone(), first.edge.clone(), commands.clone());
         let edge = Edge {
             commands,
-            keeps_rules: first.keeps_rules,
             plan: None,
-            successors: first.leases_since.map(|_| Vec::new()),
+            successors: Vec::new(),
         };
         {
             // Under one lock: a plan for an edge without a report would end its jobs.

@@ -19,7 +19,6 @@ use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
-use super::compat::Withheld;
 use crate::hub::Hub;
 use crate::limits::HELLO_TIMEOUT;
 use crate::now;
@@ -77,7 +76,6 @@ impl Service {
             let opened = self.open(
                 Box::pin(ReceiverStream::new(requests).map(Ok)),
                 true,
-                Withheld::default(),
             );
             let mut outgoing =
                 opened.unwrap_or_else(|status| Box::pin(tokio_stream::once(Err(status))));
@@ -97,7 +95,6 @@ impl Service {
         &self,
         incoming: Messages<ToOrigin>,
         is_direct: bool,
-        withheld: Withheld,
     ) -> Result<Messages<ToEdge>, Status> {
         let outbox = Arc::new(Outbox::new(self.hub.limits().control_per_link));
         let links = self.hub.links();
@@ -109,7 +106,6 @@ impl Service {
             shared,
             (link, is_direct),
             outbox.clone(),
-            withheld,
         );
         // The task ends with the link: dropping the writer ends the outbox.
         node::task::spawn(read(session, Arc::clone(&outbox), incoming).instrument(span));
@@ -126,8 +122,7 @@ impl Media for Service {
         &self,
         request: Request<Streaming<ToOrigin>>,
     ) -> Result<Response<Self::LinkStream>, Status> {
-        let withheld = Withheld::from(&self.raft, request.extensions());
-        self.open(Box::pin(request.into_inner()), false, withheld)
+        self.open(Box::pin(request.into_inner()), false)
             .map(Response::new)
     }
 }

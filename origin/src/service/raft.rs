@@ -9,7 +9,6 @@ use model::NodeId;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::compat;
 use super::slots::Slots;
 use crate::limits::{HELLO_TIMEOUT, Limits, SNAPSHOTS_RECEIVED};
 use crate::raft::{Input, RaftHandle};
@@ -103,12 +102,11 @@ impl Raft for Service {
         request: Request<Streaming<RaftBatch>>,
     ) -> Result<Response<RaftTaken>, Status> {
         let _slot = self.exchanges.take()?;
-        let (_, call, mut incoming) = request.into_parts();
+        let mut incoming = request.into_inner();
         let Some(first) = first_message(&mut incoming).await? else {
             return Err(Status::invalid_argument("the hello is missing"));
         };
         let from = self.check_hello(first.hello.as_ref())?;
-        compat::check_origin(&self.raft, from, &call).await?;
         tracing::info!(%from, "an origin has connected");
         let (fault, mut faults) = mpsc::channel(1);
         loop {
@@ -141,13 +139,12 @@ impl Raft for Service {
         request: Request<Streaming<SnapshotPiece>>,
     ) -> Result<Response<SnapshotTaken>, Status> {
         let _slot = self.snapshots.take()?;
-        let (_, call, mut incoming) = request.into_parts();
+        let mut incoming = request.into_inner();
         let head = first_message(&mut incoming)
             .await?
             .and_then(|first| first.head)
             .ok_or_else(|| Status::invalid_argument("the head of the snapshot is missing"))?;
         let from = self.check_hello(head.hello.as_ref())?;
-        compat::check_origin(&self.raft, from, &call).await?;
         if head.bytes > SNAPSHOT_BYTES_MAX {
             return Err(Status::resource_exhausted(format!(
                 "a snapshot of {} bytes, at most {SNAPSHOT_BYTES_MAX} are allowed",

@@ -24,7 +24,6 @@ use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
-use super::compat::Withheld;
 use crate::hub::Hub;
 use crate::limits::{PIECES_READ, file_calls};
 use crate::raft::RaftHandle;
@@ -110,8 +109,7 @@ impl Service {
 
 const fn import_step(step: Step) -> ImportStep {
     match step {
-        Step::Any => ImportStep::Any,
-        Step::Unmarked => ImportStep::Unmarked,
+        Step::Unspecified | Step::Unmarked => ImportStep::Unmarked,
         Step::First => ImportStep::First,
         Step::Over => ImportStep::Over,
         Step::Next => ImportStep::Next,
@@ -174,9 +172,8 @@ impl Recordings for Service {
         &self,
         request: Request<RecordingQuery>,
     ) -> Result<Response<Self::ListStream>, Status> {
-        let (_, call, query) = request.into_parts();
+        let query = request.into_inner();
         let key = key(query.key.clone())?;
-        Withheld::from(&self.raft, &call).check(&key)?;
         Ok(answer(self.lists(&key, &query).await?.into_iter()))
     }
 
@@ -233,9 +230,8 @@ impl Recordings for Service {
         &self,
         request: Request<PieceQuery>,
     ) -> Result<Response<Self::ReadStream>, Status> {
-        let (_, call, query) = request.into_parts();
+        let query = request.into_inner();
         let (key, piece) = piece(query)?;
-        Withheld::from(&self.raft, &call).check(&key)?;
         let place = self.reads.clone().acquire_owned().await;
         let film = match self.recorder.films() {
             Some(films) => films.read(&key, piece).await,

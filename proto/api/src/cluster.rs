@@ -6,7 +6,7 @@ use fabric::v1::{ClusterStatus, Member};
 use serde_json::{Value, json};
 
 use crate::live::Edges;
-use crate::{compat, some};
+use crate::some;
 
 /// Adds the origins to an overview.
 pub fn add_origins(overview: &mut Value, status: &ClusterStatus) {
@@ -34,7 +34,7 @@ pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges:
             "address": some(&member.address),
             "role": role(status, member),
             "up": versions.contains_key(&member.name),
-            "version": versions.get(&member.name).map(|it| compat::version(it)),
+            "version": versions.get(&member.name),
         })
     };
     let answered = edges.answers.iter().map(|(name, it)| (name, Some(it)));
@@ -48,7 +48,7 @@ pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges:
         json!({
             "name": name,
             "up": answer.is_some(),
-            "version": site.map(|it| compat::version(&it.version)),
+            "version": site.map(|it| &it.version),
             "publishers": answer.map(|it| it.sessions.len()),
             "viewers": answer.map(crate::viewers::at_edge),
             "rtmp_port": site.and_then(|it| port(it.rtmp_port)),

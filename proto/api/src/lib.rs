@@ -10,7 +10,6 @@ pub mod audience;
 pub mod backup;
 pub mod channels;
 pub mod cluster;
-pub mod compat;
 pub mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

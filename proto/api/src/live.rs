@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 use crate::problems::Known;
 use crate::viewers::{self, Report, rounded};
-use crate::{ClientId, Error, Page, compat, some};
+use crate::{ClientId, Error, Page, some};
 
 /// The protocol of a publish that is a pull.
 pub const PULL: &str = "pull";
@@ -104,22 +104,15 @@ impl<'a> Live<'a> {
             (path, stream)
         });
         let mut streams: BTreeMap<_, _> = named.collect();
-        let age = |session: &Session| session.encoder.as_ref().map(|it| it.age_ms);
         for (edge, answer) in &edges.answers {
             for session in &answer.sessions {
                 let Some(stream) = streams.get_mut(&session.stream) else {
                     continue;
                 };
-                // An edge of 0.3.0 does not say who stands by, so the age of the figures decides there.
-                // Only the comparison by age expires. Last needed for release 0.3.0.
                 if session.is_standing_by {
                     stream.standby.push((edge, session));
-                } else if stream.edge() == Some(edge)
-                    && stream
-                        .publisher
-                        .is_none_or(|(_, known)| age(session) < age(known))
-                {
-                    stream.publisher = Some((edge, session));
+                } else if stream.edge() == Some(edge) {
+                    stream.publisher.get_or_insert((edge, session));
                 }
             }
         }
@@ -140,7 +133,7 @@ impl<'a> Live<'a> {
                 .filter_map(|it| it.site.as_ref())
         };
         let streams = || self.streams.values();
-        let is_unhealthy = |it: &&Stream<'_>| !self.warnings(it).is_empty();
+        let is_unhealthy = |it: &&Stream<'_>| !Self::warnings(it).is_empty();
         let mut overview = json!({
             "streams": self.streams.len(),
             "problems": self.known.summary(),
@@ -201,20 +194,10 @@ impl<'a> Live<'a> {
     }
 
     /// The problems of a stream's publish, in the form of the released field `warnings`.
-    fn warnings(&self, stream: &Stream<'_>) -> Vec<Value> {
-        let is_unreported = stream
-            .edge()
-            .is_some_and(|edge| self.known.unreported.iter().any(|it| it == edge));
-        let own = stream
-            .problems
-            .iter()
-            .filter(|it| it.subject.kind == "stream");
-        let warnings = match stream.encoder().filter(|_| is_unreported) {
-            Some(encoder) => compat::warnings(encoder),
-            None => own.map(|it| (it.code.clone(), it.cause.clone())).collect(),
-        };
-        let show = |(code, message)| json!({"code": code, "message": message});
-        warnings.into_iter().map(show).collect()
+    fn warnings(stream: &Stream<'_>) -> Vec<Value> {
+        let own = (stream.problems.iter()).filter(|it| it.subject.kind == "stream");
+        own.map(|it| json!({"code": it.code, "message": it.cause}))
+            .collect()
     }
 
     fn show(&self, name: &str, stream: &Stream<'_>) -> Value {
@@ -261,7 +244,7 @@ impl<'a> Live<'a> {
             "viewers": stream.viewers(),
             "viewers_by_edge": by_edge,
             "viewers_by_protocol": by_protocol,
-            "warnings": self.warnings(stream),
+            "warnings": Self::warnings(stream),
             "problems": stream.problems.iter().map(|it| it.show()).collect::<Vec<_>>(),
             "trace_id": trace,
             "trace_url": jaeger.zip(trace).map(|(jaeger, id)| format!("{jaeger}/trace/{id}")),

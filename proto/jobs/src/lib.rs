@@ -33,7 +33,6 @@
 #![forbid(unsafe_code)]
 
 mod catalog;
-pub mod compat;
 pub mod conversion;
 pub mod demand;
 pub mod endpoint;

@@ -27,9 +27,9 @@ pub enum Kind {
     Renditions,
     /// Feeds a stream into an RTMFP group, or publishes a stream of a group. See [`Rule::exchange`].
     Exchange,
-    /// Publishes a file, an image or another stream while no encoder of a stream works. Release 0.3.0 cannot read this kind.
+    /// Publishes a file, an image or another stream while no encoder of a stream works.
     Fallback,
-    /// Converts a track for WebRTC viewers. See [`Conversion`]. Release 0.3.0 cannot read this kind.
+    /// Converts a track for WebRTC viewers. See [`Conversion`].
     Conversion,
 }
 
@@ -51,7 +51,7 @@ pub struct Definition {
     pub key: Secret,
     /// A file with the authorities for TLS.
     pub ca: Option<PathBuf>,
-    /// The same as PEM text, in a rule from the API, which must not name a file. A worker of 0.3.0 ignores this.
+    /// The same as PEM text, in a rule from the API, which must not name a file.
     pub ca_pem: String,
     /// A push adds no silence for missing audio.
     pub omits_silence: bool,
@@ -59,21 +59,21 @@ pub struct Definition {
     pub on_demand: bool,
     /// The audio of a pull is not converted to AAC.
     pub copy_audio: bool,
-    /// A pull publishes no audio. A worker of 0.3.0 ignores this.
+    /// A pull publishes no audio.
     pub drop_audio: bool,
-    /// The variant of an HLS source that a pull takes instead of the best one. A worker of 0.3.0 ignores this.
+    /// The variant of an HLS source that a pull takes instead of the best one.
     pub variant: String,
     /// A push sends this rendition instead of the source.
     pub rendition: String,
     /// For [`Kind::Renditions`].
     pub renditions: Renditions,
-    /// The priority of a pull among the sources of its stream. A worker of 0.3.0 ignores this.
+    /// The priority of a pull among the sources of its stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub priority: Option<u64>,
     /// For [`Kind::Fallback`].
     #[serde(skip_serializing_if = "fallback::Settings::is_empty")]
     pub slate: fallback::Settings,
-    /// An operator has confirmed its hosts, which need not be in `jobs.hosts` then. A worker of 0.3.0 ignores this.
+    /// An operator has confirmed its hosts, which need not be in `jobs.hosts` then.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_confirmed: bool,
 }

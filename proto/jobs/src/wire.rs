@@ -11,6 +11,7 @@ use crate::via::Via;
 use crate::{About, Definition};
 
 /// An origin that understands [`Report::has_same_rules`] says so with this header of its response.
+/// An edge of 0.4.0 renews its leases without it. Last needed for release 0.4.0.
 pub const KEEPS_RULES: &str = "selvage-keeps-rules";
 
 /// [`Report::lacks_ffmpeg`] of an edge that has not needed FFmpeg yet.
@@ -22,7 +23,7 @@ pub const CHECKING_FFMPEG: &str = "FFmpeg is being checked";
 pub struct Report {
     /// Its name.
     pub edge: String,
-    /// The entry of the Raft log since which it has had leases, or 0. An edge that names none, as those of 0.3.0 do, gets only plans and restarts.
+    /// The entry of the Raft log since which it has had leases, or 0. `None` without leases.
     pub leases_since: Option<u64>,
     /// Whether it takes jobs other than exchanges. An edge that drains does not.
     pub is_worker: bool,
@@ -48,6 +49,7 @@ pub struct Report {
     /// `rules` is left out, because the last report on this link had the same ones.
     pub has_same_rules: bool,
     /// Whether the edge understands [`Plan::has_same_rules`].
+    /// An origin of 0.4.0 reads this field, so edges must send it. Last needed for release 0.4.0.
     pub keeps_rules: bool,
     /// When it last loaded those rules, in milliseconds since 1970.
     pub loaded_ms: u64,

@@ -50,7 +50,6 @@ mod answers;
 mod applied;
 mod barriers;
 mod batches;
-mod compat;
 mod departed;
 mod events;
 mod following;
@@ -61,6 +60,7 @@ pub mod limits;
 mod object;
 mod operations;
 mod pacer;
+mod probing;
 mod parts;
 mod publications;
 mod requests;
@@ -91,7 +91,7 @@ use crate::edge;
 use crate::effect::StreamState;
 use crate::name::LogName;
 use crate::room::Operation;
-use crate::wire::{ROOMS_PROBE, ToEdge};
+use crate::wire::ToEdge;
 use barriers::Barriers;
 use departed::Departed;
 use life::Random;
@@ -144,7 +144,7 @@ pub struct Replica {
     timers: Timers,
     outputs: VecDeque<Output>,
     parts: Parts,
-    support: compat::Support,
+    probe: probing::Probe,
     operations: operations::Operations,
     recalls: following::Recalls,
     /// The followers have been sent [`Mark::Stalled`].
@@ -211,7 +211,7 @@ impl Replica {
             closing: BTreeSet::new(),
             unopened: VecDeque::new(),
             parts: Parts::default(),
-            support: compat::Support::default(),
+            probe: probing::Probe::default(),
             operations: operations::Operations::default(),
             recalls: following::Recalls::default(),
             is_stalled: false,
@@ -294,7 +294,7 @@ impl Replica {
     fn forget_attachment(&mut self) {
         self.parts = Parts::default();
         self.barriers.interrupted();
-        self.support.interrupted();
+        self.probe.interrupted();
         self.recalls.is_asking = false;
     }
 
@@ -344,11 +344,7 @@ impl Replica {
                 self.applied(applied, now)
             }
             ToEdge::Rooms { is_enabled, index } => {
-                self.probed(Some((is_enabled, index)), now);
-                Ok(())
-            }
-            ToEdge::Barrier { id: ROOMS_PROBE } => {
-                self.probed(None, now);
+                self.probed(is_enabled, index, now);
                 Ok(())
             }
             ToEdge::Recalled {

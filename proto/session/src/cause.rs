@@ -1,6 +1,5 @@
 //! Why a call to a script has failed, or a client was rejected.
 
-pub mod compat;
 
 use amf::Value;
 use bytes::Bytes;
@@ -76,20 +75,11 @@ impl Cause {
         known.unwrap_or(Self::Application)
     }
 
-    /// The cause of a failed call, from the info object and the description of its status.
+    /// The cause of a failed call, from the info object of its status.
     #[must_use]
-    pub fn of(info: &Value, description: &str) -> Option<Self> {
-        match info.get(Self::PROPERTY).and_then(Value::as_str) {
-            Some(code) => Some(Self::from_code(code)),
-            None => compat::cause_of(description),
-        }
-    }
-
-    /// Whether a status of the connection, or the refusal of `connect`, says that the script has dismissed the client.
-    #[must_use]
-    pub fn is_dismissal(info: &Value, description: &str) -> bool {
-        let cause = Self::of(info, description);
-        cause.map_or_else(|| compat::is_rejection(info), |it| it == Self::Dismissed)
+    pub fn of(info: &Value) -> Option<Self> {
+        let code = info.get(Self::PROPERTY).and_then(Value::as_str);
+        code.map(Self::from_code)
     }
 
     /// The value of a failed call on its way to the edge's client, with the usual description.
@@ -133,14 +123,10 @@ mod tests {
         for (code, sentence) in released {
             let cause = Cause::from_code(code);
             assert_eq!((cause.code(), cause.description()), (code, sentence));
-            assert_eq!(compat::cause_of(sentence), Some(cause));
             // A released edge reads only the first value.
             let values = amf::amf0::read_all(&cause.failure()).unwrap();
             assert_eq!(values, [Value::from(sentence), Value::from(code)]);
         }
-        let missing = crate::status::Code::CallFailed.description("a");
-        assert_eq!(missing, "Method not found (a).");
-        assert_eq!(compat::cause_of(&missing), Some(Cause::Application));
         assert_eq!(Cause::from_code("of_a_later_release"), Cause::Application);
     }
 }

@@ -16,7 +16,7 @@
 use amf::Value;
 use model::SessionId;
 
-pub use crate::cause::{Cause, compat};
+pub use crate::cause::Cause;
 
 /// The origin's call that offers a connection for numbered calls.
 pub const OFFER: &str = "selvage.offer";

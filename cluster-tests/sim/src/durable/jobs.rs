@@ -86,8 +86,6 @@ struct World {
     /// The streams that viewers ask for at the first node, each with its viewer.
     demand: BTreeMap<String, Vec<IpAddr>>,
     leader: usize,
-    /// Like an origin of 0.3.0, the leader offers no exchange.
-    omits_exchanges: bool,
     /// What is on its way, and when it arrives.
     messages: Vec<(Duration, Message)>,
     numbers: u64,
@@ -153,7 +151,6 @@ fn run_once(
         published: STREAMS.map(str::to_owned).into(),
         demand: demand.collect(),
         leader: 0,
-        omits_exchanges: false,
         messages: Vec::new(),
         numbers: 0,
         workers: BTreeMap::new(),
@@ -201,7 +198,6 @@ impl Node {
         if plan.keeps_jobs {
             return;
         }
-        jobs::compat::offer_exchanges(&mut plan, &self.report());
         plan.offers.retain(|_| !self.is_draining);
         let is_over = |id: &JobId, _: &mut Job| plan.offers.iter().all(|it| it.id != *id);
         for (_, mut job) in self.jobs.extract_if(.., is_over) {
@@ -287,7 +283,6 @@ impl World {
         self.log.faults = Default::default();
         self.published = STREAMS.map(str::to_owned).into();
         self.nodes[0].is_draining = false;
-        self.omits_exchanges = false;
         let mut working = 0;
         while self.now < trouble + CALM {
             working = self.tick(false, counts)?;
@@ -328,7 +323,6 @@ impl World {
             self.nodes[node].is_draining = true;
         } else if self.dice.in_thousand(20) {
             self.leader = node;
-            self.omits_exchanges = self.dice.in_thousand(300);
         } else if self.dice.in_thousand(20) {
             let stream = STREAMS[self.dice.below(STREAMS.len())];
             if !self.published.remove(stream) {
@@ -354,7 +348,7 @@ impl World {
                     let since = LogIndex(report.leases_since.unwrap());
                     (node.observer).handle_contact(format!("edge-{from}"), since, now);
                     node.scheduler.handle_report(report, now);
-                    if to == self.leader && !self.omits_exchanges && self.log.faults[to].is_heard()
+                    if to == self.leader && self.log.faults[to].is_heard()
                     {
                         self.messages.push((self.now, Message::Heard(from)));
                     }
@@ -488,11 +482,7 @@ impl World {
             }
             if number == self.leader {
                 for to in 0..ORIGINS {
-                    let mut plan = node.scheduler.plan(&to.to_string(), 1);
-                    if self.omits_exchanges {
-                        plan.offers
-                            .retain(|it| self.rules.contains_key(&it.id.rule));
-                    }
+                    let plan = node.scheduler.plan(&to.to_string(), 1);
                     sent.push(Message::Plan(to, plan));
                 }
             }

@@ -29,8 +29,7 @@ application.onConnect = function (client) {
 Client.prototype.stop = function () { application.copy.play(false); };
 ";
 
-/// Returns whether the edge has had the stream as frames.
-fn publish_copy(origin: &Launch, edge: &Launch) -> bool {
+fn publish_copy(origin: &Launch, edge: &Launch) {
     let folder = tempfile::tempdir().unwrap();
     let write = |name: &str, content: &str| {
         let path = folder.path().join(name);
@@ -60,19 +59,17 @@ fn publish_copy(origin: &Launch, edge: &Launch) -> bool {
         });
         viewer
     };
-    let mut viewer = watch();
+    let _first = watch();
     let publishes = || {
         let log = edge.process.stderr();
         let of_copy = log.lines().filter(|it| it.contains("/copy "));
         of_copy.filter(|it| it.contains(" publishing ")).count()
     };
-    let has_frames = publishes() > 0;
-    if has_frames {
+    assert!(publishes() > 0);
         let kick = ["kick", "a/copy", "--admin", &admin, "--token-file", &token];
         Process::selvage("kick", kick).wait(SOON).well("kick");
         until("the script publishes again", SOON, || publishes() > 1);
-        viewer = watch();
-    }
+        let viewer = watch();
     let first = viewer.look(|seen| {
         let mut messages = seen.media.iter().map(|(_, it)| it);
         messages.find(|it| it.kind == VIDEO).unwrap().body.clone()
@@ -82,17 +79,16 @@ fn publish_copy(origin: &Launch, edge: &Launch) -> bool {
     until("the copy ends", SOON, || {
         viewer.was_told("NetStream.Play.UnpublishNotify")
     });
-    has_frames
 }
 
 #[test]
 fn a_script_publishes_frames_and_continues_with_its_configuration() {
-    assert!(publish_copy(&Launch::default(), &Launch::default()));
+    publish_copy(&Launch::default(), &Launch::default());
 }
 
 #[test]
 fn a_script_publishes_while_origin_or_edge_is_of_the_previous_release() {
     let (current, earlier) = (Launch::default(), Launch::earlier());
-    assert!(!publish_copy(&current, &earlier));
-    assert!(!publish_copy(&earlier, &current));
+    publish_copy(&current, &earlier);
+    publish_copy(&earlier, &current);
 }

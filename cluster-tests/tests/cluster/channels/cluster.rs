@@ -295,29 +295,26 @@ fn texts_and_posters_have_limits_and_cannot_run_script() {
     assert_eq!(view(edge, "/selvage/poster/live/main").status, 404);
 }
 
-/// Last needed for release 0.3.0.
 #[test]
-fn an_edge_of_the_previous_release_gets_nothing_of_a_private_channel() {
+fn an_edge_of_the_previous_release_keeps_a_private_channel_closed() {
     let site = Site::start(1, 1);
     let (api, edge) = (&site.edges[0], site.public(0));
     api.must(r#"POST /channels {"name":"main","private":true}"#);
+    let link = query_of(&api.must("POST /channels/main/links {}"));
     numbered::record(edge, "main", "append", 1);
     api.until("/recordings/live/main", |it| it["recording"] == false);
-    let names = ["main", "main_360p", "other"];
-    let _live = names.map(|name| Live::publish(edge, "live", name, Pace::real()));
+    let _live = Live::publish(edge, "live", "main", Pace::real());
 
     let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[site.cluster.origins[0].addr], &[]);
-    let [stranger, lower, other] = names.map(|name| Viewer::play(old.addr, "live", name));
-    until("other streams play", SOON, || other.count() > 0);
-    assert_ne!(view(old.addr, "/recordings/live/main.flv").status, 200);
-    stays("the channel does not play", Duration::from_secs(1), || {
-        stranger.count() + lower.count() == 0
+    let recording = |query: &str| view(old.addr, &format!("/recordings/live/main.flv?{query}"));
+    until("the link opens the recording", SOON, || {
+        recording(&link).status == 200
     });
-
-    api.until("/nodes", |it| it["edges"][1]["version"] == "0.3.0");
-    let (status, refusal) = api.ask(r#"POST /channels {"name":"other","private":true}"#);
-    assert!(
-        status == 409 && refusal.to_string().contains("edge-1 runs release 0.3.0"),
-        "{refusal}"
-    );
+    assert_eq!(recording("").status, 403);
+    let [stranger, guest] =
+        ["main", &format!("main?{link}")].map(|name| Viewer::play(old.addr, "live", name));
+    until("the link opens the stream", SOON, || guest.count() > 0);
+    stays("a stranger gets nothing", Duration::from_secs(1), || {
+        stranger.count() == 0
+    });
 }

@@ -177,12 +177,10 @@ fn get(admin: SocketAddr, path: &str) -> Value {
     serde_json::from_str(&text.unwrap_or_default()).unwrap_or_default()
 }
 
-/// A draining edge does not count: 0.3.0 goes on showing `active` after it has handed its exchanges over.
 fn is_active(admin: SocketAddr, direction: &str) -> bool {
     let status = get(admin, "/status");
     let mut exchanges = status["exchanges"].as_array().into_iter().flatten();
-    status["draining"] == false
-        && exchanges.any(|it| it["direction"] == direction && it["active"] == true)
+    exchanges.any(|it| it["direction"] == direction && it["active"] == true)
 }
 
 fn replace(node: &mut Node, launch: &Launch) {

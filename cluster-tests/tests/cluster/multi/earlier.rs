@@ -42,7 +42,7 @@ fn the_earlier_client_sees_operations_as_changes_and_survives_its_edge() {
 }
 
 #[tokio::test]
-async fn the_client_says_what_an_earlier_server_lacks() {
+async fn the_client_uses_operations_at_an_earlier_server_and_survives_its_restart() {
     let origin = Node::founding_as(&Launch::earlier(), 0, &ports::free(1), &[]);
     let mut edge = Node::lasting_edge_as(&Launch::earlier(), 0, &[origin.addr], &[]);
     until("the edge is ready", SOON, || {
@@ -51,42 +51,15 @@ async fn the_client_says_what_an_earlier_server_lacks() {
     let url = format!("rtmp://{}/app/a", edge.addr);
     let amy = Facade::open("amy", std::slice::from_ref(&url)).await;
     let (bob, _) = open_plain(&connect_plain(&url).await).await;
-    let errors = [
-        amy.multi
-            .increment_so_value("open/a.data.n", 1.0)
-            .await
-            .err(),
-        amy.multi
-            .append_so_value("open/a.data.l", true.into(), 1)
-            .await
-            .err(),
-        amy.multi.set_so_presence("open/a", true.into()).await.err(),
-        amy.multi.so_presence("open/a").await.err(),
-        bob.increment("n", 1.0).await.err(),
-        bob.presence().err(),
-    ];
-    for error in errors.map(Option::unwrap) {
-        assert_eq!(error.code(), Some("SharedObject.Unsupported"));
-        assert!(error.to_string().contains("Selvage 0.4.0"), "{error}");
-    }
-    let refused = so(&["increment", &url, "open/a", "n"]);
-    assert!(
-        refused.status.code() == Some(4) && refused.stderr.contains("0.4.0"),
-        "{refused:?}"
-    );
-    let both = so(&["set", "--all", &url, &url, "open/a", "a=1"]).well("set");
-    assert!(
-        both.stderr.contains("does not name its cluster"),
-        "{both:?}"
-    );
+    let first = amy.multi.increment_so_value("open/a.data.n", 1.0).await;
+    let second = bob.increment("n", 1.0).await;
+    assert_eq!([first.unwrap(), second.unwrap()], [1.0, 2.0]);
 
-    // The rest works, but nobody keeps messages for a client without an edge.
     edge.process.kill();
     edge.start_again();
-    amy.until(
-        "the notice",
-        |it| matches!(it, MultiEvent::SoStatus { code, .. } if code == "SharedObject.Missed"),
-    )
+    amy.until("the loss of the edge", |it| {
+        matches!(it, MultiEvent::Server { state: ServerState::Lost(_), .. })
+    })
     .await;
     amy.until_server(0, ServerState::Primary).await;
     let sent = amy

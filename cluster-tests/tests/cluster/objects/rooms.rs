@@ -365,7 +365,7 @@ fn rules_allow_operations_without_other_writes() {
 }
 
 #[test]
-fn operations_begin_when_the_last_origin_is_updated() {
+fn operations_work_between_nodes_of_both_releases() {
     let (addrs, earlier) = (ports::free(3), Launch::earlier());
     let launch = |number| {
         if number == 2 {
@@ -374,11 +374,10 @@ fn operations_begin_when_the_last_origin_is_updated() {
             Launch::default()
         }
     };
-    let mut origins: Vec<_> = (0..3)
+    let origins: Vec<_> = (0..3)
         .map(|it| Node::founding_as(&launch(it), it, &addrs, &[]))
         .collect();
-    let file = Settings::new("[objects]\nwrite_wait = '2s'\n");
-    let edge = Node::edge(0, &addrs, &file.args());
+    let edge = Node::edge(0, &addrs, &[]);
     let old_edge = Node::lasting_edge_as(&earlier, 1, &addrs, &[]);
     // The first election may take longer than a write waits.
     for node in origins.iter().chain([&edge, &old_edge]) {
@@ -388,15 +387,7 @@ fn operations_begin_when_the_last_origin_is_updated() {
         Guest::following(edge.addr, 1, ""),
         Guest::plain(old_edge.addr, "show"),
     );
-    assert_eq!(amy.increment("likes", 1), refused("Unsupported"));
-    flash.send(0..1, 0);
-
-    origins[2].process.kill();
-    origins[2].start_again_as(&Launch::default());
-    until("an increment is applied", Duration::from_secs(60), || {
-        amy.number = 1;
-        amy.increment("likes", 1) == Ok(number(1))
-    });
+    assert_eq!(amy.increment("likes", 1), Ok(number(1)));
     let id = amy.operate("presence", &[number(1)]);
     flash.until(|it| it.slot("likes") == Some(&number(1)) && it.present().len() == 1);
     let slot = format!("selvage.presence:{}", id.unwrap().as_text().unwrap());
@@ -407,6 +398,6 @@ fn operations_begin_when_the_last_origin_is_updated() {
     assert_eq!(
         answer.slots(CHANGE),
         [slot],
-        "an edge of 0.3.0 cannot remove it"
+        "another client cannot remove the slot"
     );
 }

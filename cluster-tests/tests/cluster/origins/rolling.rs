@@ -90,7 +90,7 @@ async fn an_update_that_begins_with_the_origins_loses_nothing() {
     roll(Order::OriginsFirst, 2, 2 * STREAMS).await;
 }
 
-/// A push of release 0.3.0 keeps its connection only while its lease is renewed in time, which a busy machine does not promise.
+/// On a busy machine, a push may skip frames that it cannot send in time.
 mod timed {
     use super::{Order, STREAMS, roll};
 

@@ -6,6 +6,7 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::process::{Finished, Launch};
+use selvage_cluster_tests::lab::release::Release;
 use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, SOON, ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -80,7 +81,7 @@ impl Pair {
         serde_json::from_str(&said.stdout).unwrap_or_else(|_| panic!("{words}: {}", said.stdout))
     }
 
-    /// Runs the commands whose requests the API of 0.3.0 lacks. Returns their exit codes and output.
+    /// Runs commands that change keys, applications and recordings. Returns their exit codes and output.
     fn transcript(&self, program: &Launch, at: SocketAddr) -> String {
         let film = self.folder.path().join("film.flv");
         std::fs::copy(Fixture::H264.path(), &film).unwrap();
@@ -181,13 +182,10 @@ fn commands_at_an_origin_print_the_same_in_every_mix_of_releases() {
 }
 
 #[test]
-fn a_new_command_at_an_earlier_node_names_the_release_that_it_needs() {
+fn the_commands_that_ask_all_nodes_work_at_an_earlier_node() {
     let pair = Pair::start(&Launch::earlier(), &Launch::earlier());
-    for words in ["doctor", "channel list", "audience", "backup all.tar"] {
-        let said = pair.run(&Launch::default(), pair.at_edge, words);
-        assert!(!said.status.success(), "{words}: {said:?}");
-        let text = said.stdout + &said.stderr;
-        assert!(text.contains("needs release 0.4.0"), "{words}: {text}");
+    for words in ["nodes", "channel list", "audience", "backup all.tar"] {
+        pair.run(&Launch::default(), pair.at_edge, words).well(words);
     }
 }
 
@@ -266,7 +264,7 @@ fn the_read_token_exports_nothing_and_nodes_show_their_release() {
     let (now, earlier) = (Launch::default(), Launch::earlier());
     for (origin, edge, edge_version) in [
         (&now, &now, VERSION),
-        (&now, &earlier, "0.3.0"),
+        (&now, &earlier, Release::previous().version),
         (&earlier, &now, VERSION),
     ] {
         let pair = Pair::start(origin, edge);

@@ -5,13 +5,14 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use selvage_cluster_tests::lab::field::copy;
 use selvage_cluster_tests::lab::numbered::{
     SHORT, frames_below, frames_of, has_frames, has_no_copy, has_two_copies, record, recorded,
 };
 use selvage_cluster_tests::lab::process::{Launch, selvage};
 use selvage_cluster_tests::lab::{SOON, origins, until, until_ok};
 
-use super::operated::{Operated, files_below};
+use super::operated::{Operated, files_below, unsealed_recordings};
 
 /// Changes the number of a frame, so that the file is still valid FLV. Returns the content before.
 fn flip(file: &Path) -> Vec<u8> {
@@ -91,15 +92,18 @@ fn a_segment_without_a_good_copy_is_not_spread_and_is_reported_with_its_time() {
 }
 
 #[test]
-fn segments_of_the_previous_release_get_checksums_without_being_rewritten() {
-    let mut operated = Operated::of(&Launch::earlier(), &[""; 3]);
-    operated.record("a", 1);
-    let files = copies(&operated, "a");
+fn segments_without_a_seal_get_checksums_without_being_rewritten() {
+    let mut operated = Operated::of(&Launch::default(), &[""; 3]);
+    for folder in &operated.folders[..2] {
+        copy(&unsealed_recordings(), &folder.join("recordings")).unwrap();
+    }
+    let files = copies(&operated, "main");
+    assert_eq!(files.len(), 2);
     let written = |file: &PathBuf| file.metadata().unwrap().modified().unwrap();
     let before: Vec<_> = files.iter().map(written).collect();
     for origin in 0..3 {
         operated.cluster.origins[origin].process.kill();
-        operated.cluster.origins[origin].start_again_as(&Launch::default());
+        operated.cluster.origins[origin].start_again();
         operated.wait(origin, "35s").well("cluster wait");
     }
     assert!(files.iter().map(written).eq(before));
@@ -109,7 +113,7 @@ fn segments_of_the_previous_release_get_checksums_without_being_rewritten() {
         assert!(std::fs::read(file).unwrap() == whole, "{file:?} is damaged");
     }
     operated
-        .command(&["delete", "live/a"])
+        .command(&["delete", "live/main"])
         .well("record delete");
     until_ok(SOON, || has_no_copy(&operated.folders, 1));
 }

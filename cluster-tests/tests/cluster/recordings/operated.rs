@@ -160,3 +160,8 @@ pub(super) fn copy_into(from: &Path, to: &Path) {
         std::fs::copy(file, target).unwrap();
     }
 }
+
+/// A folder with the sessions 1 and 2 of `live/main`, in format 1, as release 0.3.0 has recorded them.
+pub(super) fn unsealed_recordings() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases/0.3.0/selvage-data/origin-0/recordings")
+}

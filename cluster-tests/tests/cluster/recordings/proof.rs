@@ -11,37 +11,40 @@ use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{SOON, http, until, until_ok};
 use serde_json::Value;
 
-use super::operated::{Operated, copy_into, files_below};
+use super::operated::{Operated, copy_into, files_below, unsealed_recordings};
 
 const ONE: &[&str] = &["record.keep_free = '1MiB'"];
 
 #[test]
 fn recordings_that_are_copied_in_after_a_deletion_are_played_and_go_with_the_next_one() {
-    let olds = [Launch::default(), Launch::earlier()].map(|it| Operated::of(&it, ONE));
-    let new = Operated::of(&Launch::default(), ONE);
-    for (old, session) in olds.iter().zip(1..) {
-        old.record("main", session);
-    }
-    new.record("main", 3);
+    let [old, new] = [4, 3].map(|session| {
+        let server = Operated::of(&Launch::default(), ONE);
+        server.record("main", session);
+        server
+    });
+    let sources = [
+        (old.folders[0].join("recordings"), &[4][..]),
+        (unsealed_recordings(), &[1, 2]),
+    ];
     let (recordings, trash) = (new.folders[0].join("recordings"), ".flv.removed");
-    for (old, session) in olds.iter().zip(1..) {
+    for (source, sessions) in sources {
         new.command(&["delete", "live/main"]).well("record delete");
         // The command may return before the files are removed.
         until("the deleted session is removed", SOON, || {
             frames_below(&new.folders[0]).is_empty()
         });
-        copy_into(&old.folders[0].join("recordings"), &recordings);
-        until_ok(SOON, || {
-            has_frames(new.edge, "main", &frames_of(session, SHORT))
-        });
+        copy_into(&source, &recordings);
+        let frames = sessions.iter().flat_map(|it| frames_of(*it, SHORT));
+        let frames: Vec<_> = frames.collect();
+        until_ok(SOON, || has_frames(new.edge, "main", &frames));
         new.wait(0, "35s").well("cluster wait");
-        let content = |server: &Operated| {
-            let files = files_below(&server.stream(0, "main"), ".flv").into_iter();
+        let content = |folder: &Path| {
+            let files = files_below(folder, ".flv").into_iter();
             files
                 .map(|it| std::fs::read(it).unwrap())
                 .collect::<Vec<_>>()
         };
-        assert!(content(&new) == content(old), "a file was changed");
+        assert!(content(&recordings) == content(&source), "a file was changed");
     }
     new.command(&["delete", "live/main"]).well("record delete");
     until("the folder is empty", SOON, || {
@@ -53,7 +56,7 @@ fn recordings_that_are_copied_in_after_a_deletion_are_played_and_go_with_the_nex
         .flat_map(|it| frames_in(&std::fs::read(it).unwrap()))
         .collect();
     frames.sort();
-    assert_eq!(frames, [1, 2, 3].map(|it| frames_of(it, SHORT)).concat());
+    assert_eq!(frames, [1, 2, 3, 4].map(|it| frames_of(it, SHORT)).concat());
 }
 
 #[test]

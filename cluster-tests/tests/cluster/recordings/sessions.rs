@@ -325,23 +325,15 @@ fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
 }
 
 #[test]
-fn nothing_is_hidden_or_deleted_while_an_edge_of_the_previous_release_would_show_it() {
+fn an_edge_of_the_previous_release_does_not_show_a_hidden_session() {
     let site = Plan::of(1, 1).start();
     let (api, id) = (&site.origins[0], ended_session(&site));
-    let _earlier =
+    let earlier =
         Node::lasting_edge_as(&Launch::earlier(), 1, &[site.cluster.origins[0].addr], &[]);
-    api.until("/nodes", |it| it["edges"][1]["version"] == "0.3.0");
-    let target = format!("/sessions/{id}?stream=live/rec");
-    for request in [
-        format!(r#"POST {target} {{"hidden":true}}"#),
-        format!("DELETE {target}"),
-    ] {
-        let (status, answer) = api.ask(&request);
-        assert!(
-            status == 409 && answer.to_string().contains("edge-1"),
-            "{answer}"
-        );
-    }
-    let named = api.must(&format!(r#"POST {target} {{"title":"a"}}"#));
-    assert_eq!(named["title"], "a");
+    let status = || get(earlier.addr, &format!(".flv?publish={id}")).status;
+    until("the session is served", SOON, || status() == 200);
+    api.must(&format!(
+        r#"POST /sessions/{id}?stream=live/rec {{"hidden":true}}"#
+    ));
+    until("the session is hidden", SOON, || status() == 404);
 }

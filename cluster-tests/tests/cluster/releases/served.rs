@@ -1,5 +1,7 @@
 //! The data folder of `selvage serve` opens whole in a later release.
 
+mod channel;
+
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -11,6 +13,8 @@ use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{Process, SOON, Settings, http, ports, until, until_ok};
 use selvage_cluster_tests::target::target_dir;
 use tempfile::TempDir;
+
+use crate::product::site::Api;
 
 /// The key that allows playing `live/private`.
 const VIEWER_KEY: &str = "a-key-of-an-earlier-release";
@@ -38,7 +42,7 @@ fn serve(launch: &Launch, folder: &Path) -> Process {
 
 impl Server {
     fn start(launch: Launch, folder: TempDir) -> Self {
-        let settings = format!("jobs.hosts = ['{PARTNER}']\n");
+        let settings = format!("jobs.hosts = ['{PARTNER}']\n{}", channel::SETTINGS);
         std::fs::write(folder.path().join("selvage.toml"), settings).unwrap();
         let mut process = serve(&launch, folder.path());
         let [rtmp, admin] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
@@ -70,11 +74,12 @@ impl Server {
         std::fs::write(self.folder.path().join(name), text).unwrap();
     }
 
-    /// The name of a snapshot begins with its log index.
-    fn newest_snapshot(&self) -> Option<String> {
-        let files = std::fs::read_dir(self.folder.path().join("selvage-data/origin-0")).unwrap();
-        let names = files.map(|it| it.unwrap().file_name().into_string().unwrap());
-        names.filter(|it| it.ends_with(".snapshot")).max()
+    fn api(&self) -> Api {
+        let token = std::fs::read_to_string(self.folder.path().join("selvage-data/admin.token"));
+        Api {
+            addr: self.admin.parse().unwrap(),
+            token: token.unwrap().trim().to_owned(),
+        }
     }
 
     fn stop(mut self) -> TempDir {
@@ -114,6 +119,8 @@ fn write_data(launch: Launch, written: &Path) {
     server.admin(&format!(
         "pull add cams/door rtmp://{PARTNER}/live/door --name door"
     ));
+    std::fs::create_dir_all(written).unwrap();
+    channel::write(&server, written);
     let folder = server.stop();
     copy(
         &folder.path().join("selvage-data"),
@@ -141,6 +148,10 @@ fn opens_whole(written: &Path) {
     let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
     assert_eq!(server.run(&format!("so get {url} board slot")), "42\n");
     server.run(&format!("so set --persistent {url} board slot=43"));
+
+    if !written.ends_with("0.3.0") {
+        channel::check(&server, written);
+    }
 
     let _partner = partner();
     let partner: SocketAddr = PARTNER.parse().unwrap();
@@ -191,9 +202,8 @@ fn a_folder_that_the_previous_release_serves_and_the_stored_ones_open_whole() {
     }
 }
 
-/// Last needed for release 0.3.0.
 #[test]
-fn a_server_can_return_to_the_previous_release_until_the_first_increment() {
+fn a_server_can_return_to_the_previous_release() {
     let so = |server: &Server, verb: &str, slot: &str| {
         let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
         server.run(&format!("so {verb} {url} board {slot}"))
@@ -206,21 +216,8 @@ fn a_server_can_return_to_the_previous_release_until_the_first_increment() {
     let server = Server::start(Launch::earlier(), server.stop());
     assert_eq!(so(&server, "get", "likes"), "1\n");
 
-    let mut server = Server::start(Launch::default(), server.stop());
-    let before = server.newest_snapshot();
+    let server = Server::start(Launch::default(), server.stop());
     assert_eq!(so(&server, "increment --persistent", "likes"), "2\n");
-    until("the server logs that it cannot return", SOON, || {
-        let log = server.process.stderr();
-        log.contains("increments, appends and presence are enabled")
-    });
-    // The previous release would skip the increment in the log, but it refuses this snapshot.
-    until("a snapshot is written", SOON, || {
-        server.newest_snapshot() > before
-    });
-    server.process.kill();
-    let refused = serve(&Launch::earlier(), server.folder.path()).wait(SOON);
-    assert!(!refused.status.success(), "{refused:?}");
-    assert!(refused.stderr.contains("cannot be read"), "{refused:?}");
-    let server = Server::start(Launch::default(), server.folder);
-    assert_eq!(so(&server, "get", "likes"), "2\n");
+    let server = Server::start(Launch::earlier(), server.stop());
+    assert_eq!(so(&server, "increment --persistent", "likes"), "3\n");
 }

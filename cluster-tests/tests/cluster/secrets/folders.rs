@@ -1,10 +1,11 @@
-//! The data folder, as the previous release has left it.
+//! The data folder, as release 0.3.0 has left it.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
+use selvage_cluster_tests::lab::field::copy;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{Process, SOON, ports, until_ok};
 use serde_json::json;
@@ -47,35 +48,35 @@ fn assert_private(data: &Path) {
 }
 
 #[test]
-fn an_upgrade_makes_the_folder_private_and_closes_an_open_srt_listener() {
+fn an_upgrade_makes_the_folder_private_and_an_open_srt_listener_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let config = format!("{}hosts = ['*']", with_ffmpeg());
     fs::write(folder.join("selvage.toml"), config).unwrap();
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("releases/0.3.0/selvage-data");
+    let old = folder.join("old");
+    copy(&released, &old).unwrap();
+    // With the umask 0, that release has made only the token private.
+    walk(&old, &mut |path, found| {
+        let mode = match found.is_dir() {
+            true => 0o777,
+            false if path.ends_with("admin.token") => 0o600,
+            false => 0o666,
+        };
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    });
+
+    let (mut server, api) = serve(&Launch::default(), folder, "old");
     let url = format!(
         "srt://{}?mode=listener&password={}",
         ports::free(1)[0],
         canary("srt")
     );
     let rule = json!({"kind": "pull", "name": "stage", "streams": "live/stage", "url": url});
-    let add = format!("POST /jobs {rule}");
-
-    let (mut earlier, api) = serve(&Launch::earlier(), folder, "old");
-    // Releases up to 0.3.0 accept the option.
-    until_ok(SOON, || match api.ask(&add) {
-        (200, _) => Ok(()),
-        (_, answer) => Err(answer.to_string()),
+    until_ok(SOON, || match api.ask(&format!("POST /jobs {rule}")) {
+        (400.., why) if why.to_string().contains("did you mean `passphrase`?") => Ok(()),
+        (status, answer) => Err(format!("{status} {answer}")),
     });
-    earlier.kill();
-
-    let (mut server, api) = serve(&Launch::default(), folder, "old");
-    let hint = "did you mean `passphrase`?";
-    api.until("/jobs", |it| it.to_string().contains(hint));
-    let (status, refusal) = api.ask(&add);
-    assert!(
-        status >= 400 && refusal.to_string().contains(hint),
-        "{refusal}"
-    );
     server.kill();
     assert!(!server.stderr().contains("cnry"), "{}", server.stderr());
     assert_private(&folder.join("old"));

@@ -61,7 +61,7 @@ async function useReleased(amy, bob) {
 }
 
 const scenarios = {
-  /** For the client of the previous release. */
+  /** For the client or the server of the previous release. */
   async released() {
     const [amy, bob] = await joinTwo();
     if (process.env.CURRENT_LIBRARY) {
@@ -75,18 +75,6 @@ const scenarios = {
       connection.close();
     }
     await useReleased(amy, bob);
-  },
-
-  /** For the server of the previous release. */
-  async lacking() {
-    const [amy, bob] = await joinTwo();
-    for (const { room } of [amy, bob]) {
-      for (const request of [() => room.increment("n"), () => room.append("list", 1), () => room.setPresence(1)]) {
-        await assert.rejects(request, { code: "SharedObject.Unsupported", message: /needs Selvage 0\.4\.0 or later at 127/ });
-      }
-    }
-    await useReleased(amy, bob);
-    assert.match(amy.missed[0], /needs Selvage 0\.4\.0/);
   },
 
   async frozen() {

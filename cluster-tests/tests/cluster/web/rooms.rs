@@ -84,14 +84,14 @@ fn a_client_goes_on_with_a_fresh_token_and_has_its_subject_as_identity() {
 }
 
 #[test]
-fn the_client_says_what_a_server_of_the_previous_release_lacks() {
+fn the_client_works_with_a_server_of_the_previous_release() {
     let earlier = Launch::earlier();
     let origin = Node::founding_as(&earlier, 0, &ports::free(1), &[]);
     let mut edges = [0, 1].map(|edge| Node::lasting_edge_as(&earlier, edge, &[origin.addr], &[]));
     until("the edges are ready", SOON, || {
         edges.iter().all(Node::is_ready)
     });
-    run(LIBRARY, "lacking", &mut edges);
+    run(LIBRARY, "released", &mut edges);
 }
 
 #[test]

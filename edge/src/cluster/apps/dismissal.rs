@@ -1,6 +1,6 @@
 //! Why a client of a script is rejected or disconnected.
 
-use session::numbered::{Cause, compat};
+use session::numbered::Cause;
 
 /// The reason of a rejection or disconnection, by the script, its origin or this edge.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,10 +18,7 @@ impl Dismissal {
 
     /// A dismissal from an origin, with the code of its cause.
     pub(super) fn from_origin(code: &str, description: &str) -> Self {
-        let cause = match code {
-            "" => compat::cause_of(description).unwrap_or(Cause::Application),
-            code => Cause::from_code(code),
-        };
+        let cause = Cause::from_code(code);
         let description = description.to_owned();
         Self { cause, description }
     }
@@ -45,12 +42,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_description_counts_only_if_the_origin_sends_no_code() {
+    fn the_code_decides_and_the_description_does_not() {
         let sentence = Cause::Overloaded.description();
         let code = |code, description| Dismissal::from_origin(code, description).code();
         assert_eq!(code("overloaded", "Other words."), "limit");
         assert_eq!(code("application", sentence), "script_rejected");
-        assert_eq!(code("", sentence), "limit");
         assert_eq!(code("", "Other words."), "script_rejected");
     }
 }

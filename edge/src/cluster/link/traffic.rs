@@ -19,7 +19,7 @@ use tokio::sync::mpsc;
 
 use super::subscription::{Debt, Subscription, deliver};
 use super::{
-    COMMAND_BATCH, Command, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, compat, reason,
+    COMMAND_BATCH, Command, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, reason,
 };
 use crate::cluster::origins::Origins;
 use crate::observe::trace::{DeliverySpan, SentSample};
@@ -60,8 +60,6 @@ pub(super) struct Ends {
     pub(super) address: node::link::Address,
     /// They are in one process, so payloads arrive in the memory of a backlog.
     pub(super) is_direct: bool,
-    /// The origin knows [`v1::Tail`].
-    pub(super) takes_tails: bool,
 }
 
 /// Frames that leave in one message.
@@ -155,15 +153,10 @@ pub(super) async fn write(
                         batch.send(out, &ends.origin, left + inbox.len()).await?;
                     }
                 }
-                Command::Tail(messages) if ends.takes_tails => {
+                Command::Tail(messages) => {
                     for message in messages {
                         let body = Some(to_origin::Body::Tail(message));
                         out.send(v1::ToOrigin { body }).await?;
-                    }
-                }
-                Command::Tail(messages) => {
-                    if let Some(answer) = compat::answer_tail(link.id(), &messages) {
-                        receivers.events.send(answer)?;
                     }
                 }
                 other @ (Command::Publish { .. }

@@ -10,7 +10,6 @@ use client::{
 };
 use model::Kind;
 
-use super::compat;
 use super::groups::Member;
 use super::ingest::Ingest;
 use super::relay::Place;
@@ -76,7 +75,7 @@ impl End {
             Self::Server(place) if place.is_own => {
                 match Ingest::open(place, pipes, name, mode, token).await? {
                     Some(ingest) => Ok(Sink::Ingest(Box::new(ingest))),
-                    None => compat::publish(place, pipes, name, mode, token).await,
+                    None => Err(Error::Disconnected),
                 }
             }
             Self::Server(place) => {

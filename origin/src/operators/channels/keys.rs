@@ -7,7 +7,6 @@ use access::issued::{Hash, hash};
 use api::channels::{
     LINKS_MAX, Label, Link, PREVIEW_SECONDS, PREVIEWS_MAX, links, page_with, previews, stream_key,
 };
-use api::compat::check_releases;
 use api::live::check_confirmed;
 use api::{Error, KeyChange, NewKey};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -84,7 +83,6 @@ impl Running {
         label: String,
         seconds: Option<u64>,
     ) -> Result<Value, Error> {
-        check_releases(&self.nodes().await?)?;
         let (all, now) = (links(name, &self.keys_now()), now());
         if all.iter().filter(|it| !it.has_expired(now)).count() >= LINKS_MAX {
             return Err(Error::Refused(format!(

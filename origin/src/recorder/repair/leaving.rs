@@ -61,11 +61,9 @@ impl Repair {
             .map(|it| it.node)
             .chain(is_leaving.then_some(own));
         let nodes: Vec<u64> = nodes.map(|node| node.0.get()).collect();
-        // Release 0.3.0 does not tell its time, and cannot move its recordings.
-        // Last needed for release 0.3.0.
-        let (able, unable): (Vec<&Peer>, Vec<_>) = leaving
-            .into_iter()
-            .partition(|it| it.health.is_some_and(|it| it.now_ms != 0));
+        // An origin that is down cannot move its recordings.
+        let (able, unable): (Vec<&Peer>, Vec<_>) =
+            leaving.into_iter().partition(|it| it.health.is_some());
         let began = Instant::now();
         loop {
             let mut all = join_all(able.iter().map(|peer| peer.evacuate(&nodes))).await;
@@ -119,7 +117,7 @@ impl Repair {
             {
                 let names: Vec<_> = origins.iter().map(|it| it.name.as_str()).collect();
                 return Err(Status::failed_precondition(format!(
-                    "the other origins lack parts of the recording {}, and {} cannot move them. Start or update them, or \
+                    "the other origins lack parts of the recording {}, and {} cannot move them. Start them, or \
                      give up those parts with --force",
                     key.path(),
                     names.join(" and ")

@@ -34,12 +34,7 @@ impl Repair {
     /// See [`retention::trusted_now`].
     pub(super) fn trusted_now(&self, peers: &[Peer]) -> Option<u64> {
         let now_ms = node::clock::now_ms();
-        // Release 0.3.0 does not tell its time.
-        // Last needed for release 0.3.0.
-        let clock = |peer: &Peer| {
-            peer.health
-                .map(|it| if it.now_ms == 0 { now_ms } else { it.now_ms })
-        };
+        let clock = |peer: &Peer| peer.health.map(|it| it.now_ms);
         let own = self.0.setup.raft.running().ok().map(|_| now_ms);
         retention::trusted_now(&peers.iter().map(clock).chain([own]).collect::<Vec<_>>())
     }

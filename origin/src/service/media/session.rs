@@ -27,7 +27,6 @@ use crate::hub::{Hub, Refusal};
 use crate::limits::PAST_MS_MAX;
 use crate::outbox::Outbox;
 use crate::recorder::Recorder;
-use crate::service::compat::Withheld;
 use crate::stream::{Claimed, Grant, LinkId, OnLink, PublishEnd, SharedStream, SubscribeRequest};
 
 /// One link's reading half.
@@ -46,7 +45,6 @@ pub(super) struct Session {
     tails: fabric::tail::Receiver,
     /// Subscriptions that a limit has refused. Edges repeat each of them every second.
     refused: node::rate::Counter,
-    withheld: Withheld,
 }
 
 struct Subscription {
@@ -59,7 +57,6 @@ impl Session {
         (hub, recorder): (Arc<Hub>, Recorder),
         (link, is_direct): (LinkId, bool),
         outbox: Arc<Outbox>,
-        withheld: Withheld,
     ) -> Self {
         Self {
             id,
@@ -68,7 +65,6 @@ impl Session {
             link,
             is_direct,
             outbox,
-            withheld,
             life: None,
             publications: HashMap::new(),
             subscriptions: HashMap::new(),
@@ -439,10 +435,6 @@ impl Session {
                 return Ok(());
             }
         };
-        if self.withheld.has(&key) {
-            self.refuse_subscription(id);
-            return Ok(());
-        }
         let parent = SpanPlace::parse(subscribe.traceparent.as_bytes());
         let mut phase = Phase::child("origin.subscribe", Kind::Server, parent);
         phase.show("selvage.stream.key", &key);

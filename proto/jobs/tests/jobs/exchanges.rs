@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use model::{StreamKey, VhostName};
 use selvage_jobs::wire::Role::{Reserve, Standby, Worker};
 use selvage_jobs::wire::{Command, JobId, Plan, Report, Role, State, Status};
-use selvage_jobs::{Definition, Kind, Rule, Runner, Scheduler, Standing, Step, compat};
+use selvage_jobs::{Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -144,11 +144,6 @@ fn other_edges_try_an_exchange_while_its_worker_backs_off() {
 
 #[test]
 fn edges_that_all_act_as_workers_are_reduced_to_the_one_with_the_lease() {
-    let mut plan = Plan::default();
-    compat::offer_exchanges(&mut plan, &configured("a"));
-    assert_eq!(plan.offers.len(), 1);
-    assert_eq!(plan.offers[0].role, Worker);
-
     let (mut scheduler, now) = (Scheduler::default(), Instant::now());
     let reports = [("a", 0), ("b", 0), ("c", 9)]
         .map(|(edge, epoch)| offered(edge, Worker, epoch, State::Idle));
@@ -156,12 +151,6 @@ fn edges_that_all_act_as_workers_are_reduced_to_the_one_with_the_lease() {
         roles(&mut scheduler, &reports, now),
         [Standby, Reserve, Worker].map(Some)
     );
-    let mut plan = scheduler.plan("b", 1);
-    compat::offer_exchanges(&mut plan, &reports[1]);
-    assert_eq!(plan, scheduler.plan("b", 1));
-    // An edge of 0.3.0 refuses a plan with a kind that it does not know.
-    let json = Command::Plan(plan).encode();
-    assert!(!String::from_utf8_lossy(&json).contains("exchange"));
 }
 
 #[test]

@@ -185,14 +185,14 @@ impl Replica {
         {
             let object = self.objects.get(&key).filter(|object| object.open);
             let oldest = object.and_then(|object| object.behind.values().min().copied());
-            match (oldest, self.support.of_origin) {
-                (Some(_), None) => return self.probe(),
-                (Some(after), Some(true)) => {
+            match oldest {
+                Some(_) if !self.probe.is_answered => return self.probe(),
+                Some(after) => {
                     self.recalls.is_asking = true;
                     let request = ToOrigin::Recall { key, after };
                     self.outputs.push_back(Output::ToOrigin(request));
                 }
-                (Some(_), Some(false)) | (None, _) => {
+                None => {
                     self.end_recall(Place::default(), Place::end_of(self.seen), &[]);
                 }
             }

@@ -194,7 +194,7 @@ impl Replica {
     fn wake_operations(&mut self, now: Instant) {
         let tick = now + limits::OPERATIONS_TICK;
         self.timers.start(Timer::Operations, tick);
-        if !self.has_operations() && self.support.of_origin.is_none() {
+        if !self.has_operations() && !self.probe.is_answered {
             self.probe();
         }
         self.pump_operations(now);
@@ -202,9 +202,6 @@ impl Replica {
 
     /// Proposes the queued operations, unless an earlier proposal is still unanswered.
     pub(super) fn pump_operations(&mut self, now: Instant) {
-        if !self.has_operations() && self.support.of_origin == Some(false) {
-            return self.refuse_operations(|_| true);
-        }
         let is_ready = self.has_operations() && self.is_connected() && self.registered;
         if !is_ready || !self.operations.proposed.is_empty() {
             return;
@@ -368,7 +365,7 @@ impl Replica {
     /// Refuses the oldest operations that were not proposed, up to the first one whose client does not satisfy `is_due`.
     fn refuse_operations(&mut self, is_due: impl Fn(&Asker) -> bool) {
         let is_enabled = self.has_operations();
-        let is_outdated = !is_enabled && self.support.of_origin.is_some() && self.is_connected();
+        let is_outdated = !is_enabled && self.probe.is_answered && self.is_connected();
         let mut refused = Vec::new();
         for queue in self.operations.queues.values_mut() {
             let mut own = Vec::new();

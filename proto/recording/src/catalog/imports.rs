@@ -19,9 +19,6 @@ pub enum ImportStep {
     Over,
     /// A later segment.
     Next,
-    /// From an origin of release 0.3.0: [`Self::Over`] or [`Self::Next`], whichever fits.
-    /// Last needed for release 0.3.0.
-    Any,
 }
 
 /// Why a segment of an import is refused.
@@ -81,7 +78,7 @@ impl Catalog {
             ImportStep::First if !is_empty && !recording.is_importing() => {
                 return Err(ImportRefusal::Exists);
             }
-            ImportStep::Unmarked | ImportStep::First | ImportStep::Over | ImportStep::Any => {
+            ImportStep::Unmarked | ImportStep::First | ImportStep::Over => {
                 let before = live.map_or(self.bound, |live| Epoch(live.0.saturating_sub(1)));
                 let rank = Rank::after(before, u64::MAX).max(self.recording.floor.rank);
                 self.recording.has_garbage |= !self.recording.sessions.is_empty();

@@ -263,7 +263,7 @@ impl Calls {
         let cause = response
             .as_ref()
             .err()
-            .and_then(|it| Cause::of(&it.info, &it.description));
+            .and_then(|it| Cause::of(&it.info));
         let response = match (cause, carrier) {
             (Some(Cause::Unreachable | Cause::Lost | Cause::UnknownClient), Some(carrier)) => {
                 return self.set_aside(carrier, now);
@@ -315,7 +315,7 @@ impl Calls {
         let attached = match response {
             Ok(value) => Attached::of(&value),
             Err(status)
-                if Cause::of(&status.info, &status.description) == Some(Cause::Application) =>
+                if Cause::of(&status.info) == Some(Cause::Application) =>
             {
                 None
             }

@@ -3,6 +3,7 @@
 use amf::Value;
 use rtmp::{Message, StreamId};
 
+use crate::cause::Cause;
 use crate::event::{Capabilities, ObjectEncoding, RequestId};
 use crate::object::ObjectMessage;
 
@@ -138,7 +139,7 @@ impl Status {
     /// Whether it says that the application's script has rejected or disconnected the client.
     #[must_use]
     pub fn is_dismissal(&self) -> bool {
-        crate::numbered::Cause::is_dismissal(&self.info, &self.description)
+        Cause::of(&self.info) == Some(Cause::Dismissed)
     }
 
     /// Whether it reports an error.
