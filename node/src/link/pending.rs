@@ -1,7 +1,7 @@
 //! The connections of a listener that are not admitted yet.
 
 use std::collections::{HashMap, VecDeque};
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 /// A bounded set of handshakes. When it is full, the oldest handshake of the source with the most
 /// gives way, so a host that opens many connections displaces only its own.
@@ -24,10 +24,7 @@ impl<T> Pending<T> {
 
     /// Adds a handshake. Returns the one that gives way, if any.
     pub(super) fn add(&mut self, peer: Option<IpAddr>, handshake: T) -> Option<T> {
-        let source = peer.map(|ip| match ip.to_canonical() {
-            IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-            ip @ IpAddr::V4(_) => ip,
-        });
+        let source = peer.map(budget::subscriber);
         self.entries.push_back((source, handshake));
         if self.entries.len() <= self.max {
             return None;

@@ -1,6 +1,16 @@
 //! Decides which peers a listener accepts without the shared secret.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
+
+use ipnet::Ipv4Net;
+
+/// Ranges that private networks use besides those of RFC 1918: carrier-grade NAT (RFC 6598),
+/// benchmarks (RFC 2544), and the reserved range.
+const SHARED_NETWORKS: [Ipv4Net; 3] = [
+    Ipv4Net::new_assert(Ipv4Addr::new(100, 64, 0, 0), 10),
+    Ipv4Net::new_assert(Ipv4Addr::new(198, 18, 0, 0), 15),
+    Ipv4Net::new_assert(Ipv4Addr::new(240, 0, 0, 0), 4),
+];
 
 /// The peers that are accepted although they prove no secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,11 +72,7 @@ impl Policy {
 fn is_private(ip: IpAddr) -> bool {
     match ip.to_canonical() {
         IpAddr::V4(ip) => {
-            // Carrier-grade NAT (RFC 6598), benchmarks (RFC 2544), and the reserved 240.0.0.0/4.
-            let is_shared = matches!(
-                ip.octets(),
-                [100, 64..=127, ..] | [198, 18..=19, ..] | [240..=255, ..]
-            );
+            let is_shared = SHARED_NETWORKS.iter().any(|it| it.contains(&ip));
             ip.is_loopback() || ip.is_private() || ip.is_link_local() || is_shared
         }
         IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),

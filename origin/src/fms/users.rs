@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -128,10 +128,7 @@ impl Users {
 
     /// Admits a connection, unless its address has too many. An IPv6 client counts with its whole /64.
     pub(crate) fn admit(&self, peer: IpAddr) -> Option<Logins> {
-        let key = match peer.to_canonical() {
-            IpAddr::V6(v6) => Ipv6Addr::from_bits(v6.to_bits() >> 64 << 64).into(),
-            v4 @ IpAddr::V4(_) => v4,
-        };
+        let key = node::http::subscriber(peer);
         let mut all = self
             .0
             .addresses

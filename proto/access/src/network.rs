@@ -4,50 +4,42 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
+use ipnet::IpNet;
+
 /// A range of addresses with a common prefix.
+///
+/// An IPv4-mapped IPv6 address counts as its IPv4 address. Host bits are kept: `10.1.2.3/8` has the same addresses as
+/// `10.0.0.0/8`, but is printed as it was written, and the two are not equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Network {
-    ip: IpAddr,
-    bits: u8,
-}
+pub struct Network(IpNet);
+
+/// The length of `::ffff:0:0/96`, the prefix of IPv4-mapped addresses.
+const MAPPED_PREFIX_BITS: u8 = 96;
 
 impl Network {
     /// Every address.
     pub const ALL: [Self; 2] = [
-        Self {
-            ip: IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-            bits: 0,
-        },
-        Self {
-            ip: IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-            bits: 0,
-        },
+        Self(IpNet::new_assert(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0)),
+        Self(IpNet::new_assert(IpAddr::V6(Ipv6Addr::UNSPECIFIED), 0)),
     ];
 
     /// Whether it contains an address.
     #[must_use]
     pub fn has(&self, ip: IpAddr) -> bool {
-        let differ = match (self.ip, ip.to_canonical()) {
-            (IpAddr::V4(own), IpAddr::V4(ip)) => u128::from(own.to_bits() ^ ip.to_bits()) << 96,
-            (IpAddr::V6(own), IpAddr::V6(ip)) => own.to_bits() ^ ip.to_bits(),
-            (IpAddr::V4(_), IpAddr::V6(_)) | (IpAddr::V6(_), IpAddr::V4(_)) => return false,
-        };
-        differ.leading_zeros() >= u32::from(self.bits)
+        self.0.contains(&ip.to_canonical())
     }
 
     /// Whether it has only loopback addresses.
     #[must_use]
-    pub const fn is_loopback(&self) -> bool {
-        self.ip.is_loopback() && self.bits >= if self.ip.is_ipv4() { 8 } else { 128 }
+    pub fn is_loopback(&self) -> bool {
+        self.0.network().is_loopback() && self.0.broadcast().is_loopback()
     }
 }
 
 /// One address.
 impl From<IpAddr> for Network {
     fn from(ip: IpAddr) -> Self {
-        let ip = ip.to_canonical();
-        let bits = if ip.is_ipv4() { 32 } else { 128 };
-        Self { ip, bits }
+        Self(ip.to_canonical().into())
     }
 }
 
@@ -56,35 +48,26 @@ impl FromStr for Network {
 
     /// `10.0.0.0/8`, or an address alone.
     fn from_str(text: &str) -> Result<Self, ()> {
-        let (ip, bits) = match text.split_once('/') {
-            Some((ip, bits)) => (ip, Some(bits)),
-            None => (text, None),
+        // The parser of `IpNet` has other rules: for example, it refuses spaces and an address alone.
+        let address = |text: &str| text.trim().parse::<IpAddr>().map_err(|_| ());
+        let Some((ip, bits)) = text.split_once('/') else {
+            return address(text).map(Self::from);
         };
-        let ip: IpAddr = ip.trim().parse().map_err(|_| ())?;
-        let most = if ip.is_ipv4() { 32 } else { 128 };
-        let bits: u8 = match bits {
-            None => most,
-            Some(bits) => bits.trim().parse().map_err(|_| ())?,
-        };
-        if bits > most {
-            return Err(());
+        let ip = address(ip)?;
+        let mut bits: u8 = bits.trim().parse().map_err(|_| ())?;
+        if ip != ip.to_canonical() {
+            // With a shorter prefix it would be neither an IPv4 nor an IPv6 network.
+            bits = bits.checked_sub(MAPPED_PREFIX_BITS).ok_or(())?;
         }
-        // IPv4 in IPv6 is IPv4, as for clients.
-        Ok(match (ip.to_canonical(), bits.checked_sub(96)) {
-            (IpAddr::V4(own), Some(bits)) if ip.is_ipv6() => Self {
-                ip: own.into(),
-                bits,
-            },
-            // It would be neither an IPv4 nor an IPv6 network.
-            (IpAddr::V4(_), None) if ip.is_ipv6() => return Err(()),
-            _ => Self { ip, bits },
-        })
+        IpNet::new(ip.to_canonical(), bits)
+            .map(Self)
+            .map_err(|_| ())
     }
 }
 
 impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.ip, self.bits)
+        fmt::Display::fmt(&self.0, f)
     }
 }
 
@@ -113,8 +96,36 @@ mod tests {
             "",
             "10.0.0.0/-1",
             "::ffff:10.0.0.0/8",
+            "::ffff:10.0.0.0/129",
+            "010.0.0.0/8",
+            "10.0.0.0/",
         ] {
             assert_eq!(wrong.parse::<Network>(), Err(()), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn a_network_is_printed_with_its_prefix_and_its_host_bits() {
+        for (written, printed) in [
+            ("10.1.2.3", "10.1.2.3/32"),
+            ("FD00::1", "fd00::1/128"),
+            ("10.1.2.3/8", "10.1.2.3/8"),
+            (" 10.0.0.0 / +008 ", "10.0.0.0/8"),
+            ("::ffff:10.1.2.3", "10.1.2.3/32"),
+            ("::ffff:10.1.2.3/96", "10.1.2.3/0"),
+        ] {
+            assert_eq!(written.parse::<Network>().unwrap().to_string(), printed);
+        }
+    }
+
+    #[test]
+    fn a_loopback_network_has_no_other_addresses() {
+        let is_loopback = |network: &str| network.parse::<Network>().unwrap().is_loopback();
+        for network in ["127.0.0.1", "127.1.2.3/8", "::1", "::ffff:127.0.0.1"] {
+            assert!(is_loopback(network), "{network}");
+        }
+        for network in ["127.0.0.1/7", "::1/127", "0.0.0.0/0", "10.0.0.1"] {
+            assert!(!is_loopback(network), "{network}");
         }
     }
 }

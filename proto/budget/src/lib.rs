@@ -27,6 +27,8 @@ mod uptake;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 
+use ipnet::Ipv6Net;
+
 pub use self::uptake::{CHECK_EVERY, Uptake};
 
 /// Who is charged.
@@ -47,7 +49,7 @@ pub enum Payer {
 #[must_use]
 pub fn subscriber(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
-        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        IpAddr::V6(address) => Ipv6Net::new_assert(address, 64).network().into(),
         address @ IpAddr::V4(_) => address,
     }
 }

@@ -5,9 +5,10 @@
 //! is no guess, so viewers who reconnect, or who keep trying a revoked key, neither wait nor delay others.
 
 use std::collections::BTreeSet;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::time::Duration;
 
+use ipnet::Ipv6Net;
 use sha2::{Digest as _, Sha256};
 
 use super::{ADDRESSES_MAX, Cause, Refusal};
@@ -138,6 +139,6 @@ fn compared(address: IpAddr, digest: [u8; 32]) -> Compared {
 fn owner(address: IpAddr) -> IpAddr {
     match address {
         IpAddr::V4(_) => address,
-        IpAddr::V6(ip) => Ipv6Addr::from_bits(ip.to_bits() & !u128::from(u64::MAX)).into(),
+        IpAddr::V6(ip) => Ipv6Net::new_assert(ip, 64).network().into(),
     }
 }

@@ -1,6 +1,6 @@
 //! Addresses of peers and initiators.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use rtmfp::address::{Address, Origin};
 
@@ -37,11 +37,5 @@ pub(super) fn usable(address: &SocketAddr, observed: SocketAddr) -> bool {
 
 /// The key of rate limits by sender: an IPv6 client has a whole /64.
 pub(super) fn network(address: SocketAddr) -> IpAddr {
-    match address.ip().to_canonical() {
-        IpAddr::V4(ip) => ip.into(),
-        IpAddr::V6(ip) => {
-            let bits = u128::from(ip) & !u128::from(u64::MAX);
-            Ipv6Addr::from(bits).into()
-        }
-    }
+    node::http::subscriber(address.ip())
 }
