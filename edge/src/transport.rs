@@ -18,6 +18,7 @@ pub(crate) mod rtmfp;
 mod rtmpe;
 mod shared;
 mod socket;
+pub(crate) mod srt;
 mod tcp;
 pub(crate) mod tunnel;
 pub(crate) mod udp;

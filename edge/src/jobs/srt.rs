@@ -1,11 +1,12 @@
-//! The SRT connection of a pull or a push, with a UDP socket of its own. The protocol is in the crate `srt`.
+//! The SRT connection of a pull or a push, with a UDP socket of its own. A [`Driver`] runs it after the handshake.
 
 mod socket;
 
+use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::{Duration, Instant};
 
 use jobs::endpoint::Endpoint;
@@ -17,12 +18,14 @@ use srt::{
     Call, CallError, Caller, Closed, Connection, Dial, Heard, Listener, Reason, Received, Unlocked,
 };
 use tokio::net::lookup_host;
-use tokio::time::{Sleep, sleep_until, timeout, timeout_at};
+use tokio::time::{timeout, timeout_at};
 use tracing::{debug, warn};
 
-use self::socket::{Route, Socket};
+use self::socket::Socket;
 use super::job::Job;
 use super::permits::BufferPermit;
+use crate::transport::datagrams::Path;
+use crate::transport::srt::{Driver, Timer};
 
 /// How often the job gets the statistics of its connection.
 const STATS_EVERY: Duration = Duration::from_secs(1);
@@ -39,16 +42,13 @@ pub(super) struct Link<'a> {
     pub(super) endpoint: &'a Endpoint,
     pub(super) options: Options,
     socket: Socket,
-    route: Route,
-    connection: Connection,
+    driver: Driver,
     /// Answers further callers, if this end has listened.
     listener: Option<Listener>,
     guesses: Guesses,
     /// The socket ID of the last further caller, and the time of its first request.
     called: Option<(u32, Instant)>,
-    /// The datagram that waits for room in the socket.
-    out: Vec<u8>,
-    timer: Pin<Box<Sleep>>,
+    timer: Timer,
     stats_at: Instant,
     permit: BufferPermit,
 }
@@ -56,8 +56,7 @@ pub(super) struct Link<'a> {
 /// The result of a handshake.
 struct Opened {
     socket: Socket,
-    route: Route,
-    connection: Connection,
+    driver: Driver,
     listener: Option<Listener>,
 }
 
@@ -86,13 +85,11 @@ impl<'a> Link<'a> {
             endpoint,
             options,
             socket: opened.socket,
-            route: opened.route,
-            connection: opened.connection,
+            driver: opened.driver,
             listener: opened.listener,
             guesses: Guesses::default(),
             called: None,
-            out: Vec::new(),
-            timer: Box::pin(sleep_until(now.into())),
+            timer: Timer::new(now),
             stats_at: now,
             permit: job.buffer_permit(),
         })
@@ -105,39 +102,33 @@ impl<'a> Link<'a> {
         deliver: &mut (dyn FnMut(Received<'_>) + Send),
     ) -> Result<Instant, Failure> {
         self.flush().await;
-        let Some(due) = self.connection.poll_timeout() else {
+        let Some(due) = self.driver.connection().poll_timeout() else {
             return Ok(Instant::now());
         };
-        // A timer that fires early costs less than one that is moved for each datagram.
-        if self.timer.is_elapsed() || self.timer.deadline() > due.into() {
-            self.timer.as_mut().reset(due.into());
-        }
-        let from = tokio::select! {
-            biased;
-            from = self.socket.receive() => Some(from.map_err(|it| broken(self.endpoint, &it))?),
-            () = &mut self.timer => None,
-        };
+        self.timer.set(due);
+        let from = self.timer.wait(self.socket.receive()).await;
+        let from = from.transpose().map_err(|it| broken(self.endpoint, &it))?;
         let now = Instant::now();
         if let Some(from) = from {
             self.handle(from, now, deliver);
         }
         if now >= due {
-            self.connection.handle_timeout(now, deliver);
+            self.driver.handle_timeout(now, deliver);
         }
         if now >= self.stats_at {
             self.stats_at = now + STATS_EVERY;
-            self.job.set_link(Some(self.connection.stats()));
+            self.job.set_link(Some(self.driver.connection().stats()));
         }
         Ok(now)
     }
 
-    fn handle(&mut self, from: Route, now: Instant, deliver: &mut dyn FnMut(Received<'_>)) {
+    fn handle(&mut self, from: Path, now: Instant, deliver: &mut dyn FnMut(Received<'_>)) {
         let (mut answer, mut newcomer) = (None, None);
         for datagram in self.socket.datagrams() {
-            if from.peer == self.route.peer && self.connection.owns(datagram) {
-                self.connection.handle(datagram, now, &mut *deliver);
+            if self.driver.owns(from, datagram) {
+                self.driver.handle_datagram(datagram, now, &mut *deliver);
             } else if let Some(listener) = &self.listener {
-                answer = match listener.handle(datagram, from.peer, now) {
+                answer = match listener.handle(datagram, from.far, now) {
                     Heard::Nothing => None,
                     Heard::Reply(reply) | Heard::Unsupported { reply, .. } => Some(reply),
                     Heard::Call(call) => {
@@ -157,59 +148,64 @@ impl<'a> Link<'a> {
     fn handle_call(
         &mut self,
         call: Call,
-        from: Route,
+        from: Path,
         now: Instant,
         deliver: &mut dyn FnMut(Received<'_>),
     ) -> Option<Vec<u8>> {
-        let silence = now.saturating_duration_since(self.connection.last_heard());
-        if silence < SILENT {
+        let last_heard = self.driver.connection().last_heard();
+        if now.saturating_duration_since(last_heard) < SILENT {
             // Only a packet after the first request shows that the present caller is alive.
             let called = self.called.filter(|(id, _)| *id == call.socket_id());
             let (_, since) = *self
                 .called
                 .insert(called.unwrap_or((call.socket_id(), now)));
-            return (self.connection.last_heard() > since).then(|| call.refuse(Reason::CONFLICT));
+            return (last_heard > since).then(|| call.refuse(Reason::CONFLICT));
         }
-        if !self.guesses.allows(from.peer.ip(), now) {
+        if !self.guesses.allows(from.far.ip(), now) {
             return None;
         }
         match unlock(&self.options, &call) {
             Ok(unlocked) => {
                 let (settings, seed) = (&self.options.settings, client::random_bytes());
-                (self.connection, self.route) = (call.accept(unlocked, settings, seed, now), from);
-                self.out.clear();
+                self.driver = Driver::new(call.accept(unlocked, settings, seed, now), from);
                 deliver(Received::Gap);
                 None
             }
             Err(reason) => {
-                self.guesses.add(from.peer.ip(), now);
+                self.guesses.add(from.far.ip(), now);
                 Some(call.refuse(reason))
             }
         }
     }
 
+    /// Waits until the socket has taken all output. The socket sends one datagram per system call.
     async fn flush(&mut self) {
-        while !self.out.is_empty()
-            || (self.connection.poll_transmit(Instant::now(), &mut self.out)).is_some()
-        {
-            self.socket.send(self.route, &self.out).await;
-            self.out.clear();
-        }
+        let (driver, socket) = (&mut self.driver, &self.socket);
+        let flushed = poll_fn(|cx| {
+            let try_send = |path: Path, datagram: &[u8], _: usize| {
+                socket.poll_send(cx, path, datagram).is_ready()
+            };
+            match driver.transmit(Instant::now, 1, try_send) {
+                true => Poll::Ready(()),
+                false => Poll::Pending,
+            }
+        });
+        flushed.await;
     }
 
     /// See [`Connection::send`]. The next [step](Self::step) transmits the frame.
     pub(super) fn send(&mut self, frame: &[u8], class: Class, now: Instant) -> bool {
-        self.connection.send(frame, class, now)
+        self.driver.send(frame, class, now)
     }
 
     /// Charges the budget for the packets of the connection, and for `more` bytes in the job's own buffers.
     pub(super) fn cover(&mut self, more: usize) -> Result<(), Failure> {
-        self.permit.cover(self.connection.held() + more)
+        self.permit.cover(self.driver.connection().held() + more)
     }
 
     /// How the connection has ended, if it has. `Ok` means that the peer has sent a shutdown.
     pub(super) fn ended(&self) -> Option<Result<(), Failure>> {
-        self.connection.closed().map(|why| match why {
+        self.driver.connection().closed().map(|why| match why {
             Closed::ByPeer | Closed::Locally => Ok(()),
             Closed::TimedOut => {
                 let (endpoint, seconds) = (self.endpoint, self.options.settings.timeout.as_secs());
@@ -222,12 +218,11 @@ impl<'a> Link<'a> {
 
 impl Drop for Link<'_> {
     fn drop(&mut self) {
-        self.connection.close();
-        let mut out = Vec::new();
-        while (self.connection.poll_transmit(Instant::now(), &mut out)).is_some() {
-            self.socket.send_or_lose(self.route, &out);
-            out.clear();
-        }
+        self.driver.abort();
+        self.driver.transmit(Instant::now, 1, |path, datagram, _| {
+            self.socket.send_or_lose(path, datagram);
+            true
+        });
         self.job.set_link(None);
     }
 }
@@ -256,9 +251,13 @@ impl Opening<'_> {
     async fn call(&self, peer: SocketAddr) -> Result<Opened, Failure> {
         let socket = Socket::for_calls(peer, self.options);
         let mut socket = socket.map_err(|it| self.unreachable(&it.to_string()))?;
-        let (route, mut result) = (Route { peer, own: None }, Err(CallError::TimedOut));
+        let path = Path {
+            far: peer,
+            near: None,
+        };
+        let mut result = Err(CallError::TimedOut);
         for dial in self.options.dials() {
-            let called = self.dial(&mut socket, route, dial).await;
+            let called = self.dial(&mut socket, path, dial).await;
             result = called.map_err(|it| broken(self.endpoint, &it))?;
             if !matches!(result, Err(CallError::Refused(Reason::WRONG_PASSPHRASE))) {
                 break;
@@ -266,8 +265,7 @@ impl Opening<'_> {
         }
         Ok(Opened {
             socket,
-            route,
-            connection: result.map_err(|error| self.failed(error))?,
+            driver: Driver::new(result.map_err(|error| self.failed(error))?, path),
             listener: None,
         })
     }
@@ -275,22 +273,22 @@ impl Opening<'_> {
     async fn dial(
         &self,
         socket: &mut Socket,
-        route: Route,
+        path: Path,
         dial: Dial,
     ) -> io::Result<Result<Connection, CallError>> {
         let (settings, seed) = (self.options.settings.clone(), client::random_bytes());
-        let mut caller = Caller::new(dial, settings, route.peer.ip(), seed, Instant::now());
+        let mut caller = Caller::new(dial, settings, path.far.ip(), seed, Instant::now());
         loop {
             let mut request = Vec::new();
             match caller.poll_transmit(Instant::now(), &mut request) {
-                Ok(Some(_)) => socket.send(route, &request).await,
+                Ok(Some(_)) => socket.send(path, &request).await,
                 Ok(None) => {}
                 Err(error) => return Ok(Err(error)),
             }
             let Ok(from) = timeout_at(caller.poll_timeout().into(), socket.receive()).await else {
                 continue;
             };
-            if from?.peer == route.peer {
+            if from?.far == path.far {
                 let handle = |it: &mut [u8]| caller.handle(it, Instant::now()).transpose();
                 if let Some(result) = socket.datagrams().find_map(handle) {
                     return Ok(result);
@@ -319,14 +317,14 @@ impl Opening<'_> {
             .suggesting(self.options.key_length);
         let (mut guesses, mut warn_at) = (Guesses::default(), Instant::now());
         loop {
-            let route = socket.receive().await;
-            let route = route.map_err(|it| broken(self.endpoint, &it))?;
-            let (caller, now) = (route.peer, Instant::now());
+            let path = socket.receive().await;
+            let path = path.map_err(|it| broken(self.endpoint, &it))?;
+            let (caller, now) = (path.far, Instant::now());
             // Datagrams that arrive together are repetitions of one handshake.
             let heard = (socket.datagrams().next()).map(|it| listener.handle(it, caller, now));
             let (reason, refusal) = match heard {
                 Some(Heard::Reply(reply)) => {
-                    socket.send_or_lose(route, &reply);
+                    socket.send_or_lose(path, &reply);
                     continue;
                 }
                 Some(Heard::Unsupported { reason, reply }) => (reason, reply),
@@ -334,10 +332,10 @@ impl Opening<'_> {
                     match unlock(self.options, &call) {
                         Ok(unlocked) => {
                             let (settings, seed) = (&self.options.settings, client::random_bytes());
+                            let connection = call.accept(unlocked, settings, seed, Instant::now());
                             return Ok(Opened {
                                 socket,
-                                route,
-                                connection: call.accept(unlocked, settings, seed, Instant::now()),
+                                driver: Driver::new(connection, path),
                                 listener: Some(listener),
                             });
                         }
@@ -350,7 +348,7 @@ impl Opening<'_> {
                 Some(Heard::Nothing | Heard::Call(_)) | None => continue,
             };
             self.count(reason);
-            socket.send_or_lose(route, &refusal);
+            socket.send_or_lose(path, &refusal);
             let name = &self.job.rule.about.name;
             if now >= warn_at {
                 warn_at = now + WARN_EVERY;

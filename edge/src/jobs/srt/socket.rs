@@ -1,7 +1,9 @@
 //! The UDP socket of one SRT job.
 
+use std::future::poll_fn;
 use std::io::{self, IoSliceMut};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::task::{Context, Poll, ready};
 
 use jobs::srt::Options;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
@@ -9,19 +11,13 @@ use socket2::{Domain, SockRef, Type};
 use tokio::io::Interest;
 use tokio::net::UdpSocket;
 
+use crate::transport::datagrams::Path;
+
 /// The kernel's buffer for arriving datagrams, if the system allows that much. A key frame arrives at once.
 const RECEIVE_BUFFER: usize = 4 << 20;
 
 /// The kernel joins datagrams of one sender up to this size, for a socket with a [`UdpSocketState`].
 const JOINED_MAX: usize = 64 << 10;
-
-/// The two ends of a datagram.
-#[derive(Clone, Copy)]
-pub(super) struct Route {
-    pub(super) peer: SocketAddr,
-    /// The address that the peer has called, if the socket has several. A caller ignores answers from another one.
-    pub(super) own: Option<IpAddr>,
-}
 
 pub(super) struct Socket {
     io: UdpSocket,
@@ -76,7 +72,7 @@ impl Socket {
     }
 
     /// Waits for [datagrams](Self::datagrams) of one sender. Cancel safe.
-    pub(super) async fn receive(&mut self) -> io::Result<Route> {
+    pub(super) async fn receive(&mut self) -> io::Result<Path> {
         let (io, buffer, received) = (&self.io, &mut self.buffer, &mut self.received);
         if let Some(state) = &self.wildcard {
             let receive = || {
@@ -88,9 +84,9 @@ impl Socket {
             (received.len, received.addr) = io.recv_from(buffer).await?;
             received.stride = received.len;
         }
-        Ok(Route {
-            peer: self.received.addr,
-            own: self.received.dst_ip,
+        Ok(Path {
+            far: self.received.addr,
+            near: self.received.dst_ip,
         })
     }
 
@@ -100,26 +96,37 @@ impl Socket {
     }
 
     /// Waits while the socket is full. After any other error the datagram is lost, like others in the network.
-    pub(super) async fn send(&self, route: Route, datagram: &[u8]) {
-        let send = || self.try_send(route, datagram);
-        let _ = self.io.async_io(Interest::WRITABLE, send).await;
+    pub(super) async fn send(&self, path: Path, datagram: &[u8]) {
+        poll_fn(|cx| self.poll_send(cx, path, datagram)).await;
     }
 
-    pub(super) fn send_or_lose(&self, route: Route, datagram: &[u8]) {
-        let _ = self.try_send(route, datagram);
+    /// As [`Self::send`]. Each datagram counts against the task's budget, so a large frame does not hold up the thread.
+    pub(super) fn poll_send(&self, cx: &mut Context<'_>, path: Path, datagram: &[u8]) -> Poll<()> {
+        while ready!(self.io.poll_send_ready(cx)).is_ok() {
+            let send = || self.try_send(path, datagram);
+            let sent = self.io.try_io(Interest::WRITABLE, send);
+            if !sent.is_err_and(|it| it.kind() == io::ErrorKind::WouldBlock) {
+                break;
+            }
+        }
+        Poll::Ready(())
     }
 
-    fn try_send(&self, route: Route, datagram: &[u8]) -> io::Result<()> {
+    pub(super) fn send_or_lose(&self, path: Path, datagram: &[u8]) {
+        let _ = self.try_send(path, datagram);
+    }
+
+    fn try_send(&self, path: Path, datagram: &[u8]) -> io::Result<()> {
         let Some(state) = &self.wildcard else {
-            let sent = SockRef::from(&self.io).send_to(datagram, &route.peer.into());
+            let sent = SockRef::from(&self.io).send_to(datagram, &path.far.into());
             return sent.map(drop);
         };
         let transmit = Transmit {
-            destination: route.peer,
+            destination: path.far,
             ecn: None,
             contents: datagram,
             segment_size: None,
-            src_ip: route.own,
+            src_ip: path.near,
         };
         state.try_send((&self.io).into(), &transmit)
     }

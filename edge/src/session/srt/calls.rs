@@ -251,7 +251,7 @@ impl Claimant for Calls {
     fn claim(&self, socket: &Rc<Socket>, path: Path, datagram: &mut [u8], now: Instant) -> bool {
         let all = self.by_address.borrow();
         let mut calls = all.get(&path.far).into_iter().flatten();
-        if let Some(client) = calls.find(|it| it.state.borrow().owns(datagram)) {
+        if let Some(client) = calls.find(|it| it.state.borrow().owns(path, datagram)) {
             if client.state.borrow_mut().handle_datagram(datagram, now) {
                 self.touched.borrow_mut().push(client.clone());
             }

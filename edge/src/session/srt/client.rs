@@ -14,6 +14,7 @@ use super::request::Wanted;
 use super::state::{Client, State};
 use crate::access::{Grant, Request};
 use crate::session::neutral::Adapter as _;
+use crate::transport::srt::Timer;
 
 /// How long a granted call waits for its claim or its first frame. Callers give up after 3 s.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -95,18 +96,14 @@ async fn begin(client: &Rc<Client>, wanted: Wanted) -> Option<Outflow> {
 /// Follows the client's deadlines, and a player's stream, until the client is over.
 async fn drive(client: &Rc<Client>, mut outflow: Option<&mut Outflow>) {
     let socket = client.state.borrow().socket.clone();
-    let mut timer = std::pin::pin!(tokio::time::sleep(IDLE));
+    let mut timer = Timer::new(Instant::now() + IDLE);
     loop {
         let Some(due) = prepare(client, outflow.as_deref()) else {
             return;
         };
-        // A timer that is early only costs a turn, and most deadlines move later.
-        if timer.is_elapsed() || due < timer.deadline().into_std() {
-            timer.as_mut().reset(due.into());
-        }
         let takes_frames = {
             let mut state = client.state.borrow_mut();
-            state.due = Some(timer.deadline().into());
+            state.due = Some(timer.set(due));
             !state.awaits_acks
         };
         let reader = outflow
@@ -115,8 +112,7 @@ async fn drive(client: &Rc<Client>, mut outflow: Option<&mut Outflow>) {
             .map(|it| it.reader.next());
         tokio::select! {
             biased;
-            () = client.wake.notified() => {}
-            () = &mut timer => {}
+            _ = timer.wait(client.wake.notified()) => {}
             () = socket.writable(), if client.is_blocked.get() => {}
             Some(first) = OptionFuture::from(reader) => if let Some(outflow) = outflow.as_deref_mut() {
                 let (mut state, now, mut next) = (client.state.borrow_mut(), Instant::now(), Some(first));
@@ -193,9 +189,7 @@ impl State {
     fn deadline(&self) -> Option<Instant> {
         let all = [
             self.ringing.as_ref().map(|it| it.heard + RINGING_TIMEOUT),
-            self.connection
-                .as_ref()
-                .and_then(srt::Connection::poll_timeout),
+            self.connection().and_then(srt::Connection::poll_timeout),
             self.inflow
                 .as_ref()
                 .and_then(|it| it.publication.ingest.deadline()),

@@ -66,8 +66,7 @@ impl State {
 
     /// Whether the connection takes another frame.
     pub(super) fn has_room(&self) -> bool {
-        self.connection
-            .as_ref()
+        self.connection()
             .is_none_or(|it| it.held() < UNACKNOWLEDGED_MAX)
     }
 
@@ -84,10 +83,10 @@ impl State {
             Next::Skipped => return own.context.metrics.skips.inc(),
             Next::Unpublished => {
                 let playing = self
-                    .connection
+                    .driver
                     .as_mut()
                     .filter(|_| outflow.first_frame_due.is_none());
-                return playing.map_or((), |connection| connection.finish(now));
+                return playing.map_or((), |driver| driver.finish(now));
             }
         };
         if outflow.first_frame_due.take().is_some() {
@@ -102,8 +101,8 @@ impl State {
             self.trace
                 .fail(Fault::new("no_media", format!("{notice}.")));
         }
-        if let Some(connection) = self.connection.as_mut().filter(|_| !packets.is_empty())
-            && !connection.send(&packets, frame.class, now)
+        if let Some(driver) = self.driver.as_mut().filter(|_| !packets.is_empty())
+            && !driver.send(&packets, frame.class, now)
         {
             self.trace.fail(Fault::SKIPPED);
         }

@@ -12,8 +12,8 @@ use super::request::reason_of;
 use crate::observe::metrics::Protocol;
 use crate::observe::trace::{Fault, RequestTrace};
 use crate::session::neutral::{self, Adapter, Outcome, Parting, Publication, Watched};
-use crate::transport::batch::Batch;
 use crate::transport::datagrams::{Path, Socket};
+use crate::transport::srt::Driver;
 
 /// An SRT client.
 pub(super) type Client = neutral::Client<State>;
@@ -26,13 +26,11 @@ pub(super) struct State {
     /// Set until the call is answered.
     pub(super) ringing: Option<Box<Ringing>>,
     /// Set if the call was accepted.
-    pub(super) connection: Option<Connection>,
+    pub(super) driver: Option<Driver>,
     pub(super) inflow: Option<Box<Inflow>>,
     pub(super) watched: Watched<()>,
     /// The trace of the granted request.
     pub(super) trace: RequestTrace,
-    /// Datagrams that the socket has not taken yet.
-    unsent: Batch,
     /// When the client's task wakes by itself.
     pub(super) due: Option<Instant>,
     /// The client's task waits for ACKs before it reads more frames.
@@ -78,11 +76,10 @@ impl State {
             socket,
             path,
             ringing: Some(Box::new(ringing)),
-            connection: None,
+            driver: None,
             inflow: None,
             watched: Watched::default(),
             trace: RequestTrace::default(),
-            unsent: Batch::default(),
             due: None,
             awaits_acks: false,
             is_touched: false,
@@ -107,7 +104,8 @@ impl State {
     pub(super) fn accept(&mut self, now: Instant) {
         if let Some(ringing) = self.ringing.take() {
             let (settings, seed) = (&self.shared.0.settings, client::random_bytes());
-            self.connection = Some(ringing.call.accept(ringing.unlocked, settings, seed, now));
+            let connection = ringing.call.accept(ringing.unlocked, settings, seed, now);
+            self.driver = Some(Driver::new(connection, self.path));
         }
     }
 
@@ -119,21 +117,27 @@ impl State {
             let refusal = ringing.call.refuse(reason);
             self.socket.try_send(self.path, &refusal, refusal.len());
         }
-        if let Some(connection) = &mut self.connection {
-            connection.close();
+        if let Some(driver) = &mut self.driver {
+            driver.close();
         }
     }
 
     // ----- the connection
 
-    pub(super) fn owns(&self, datagram: &[u8]) -> bool {
-        self.connection.as_ref().is_some_and(|it| it.owns(datagram))
+    pub(super) fn connection(&self) -> Option<&Connection> {
+        self.driver.as_ref().map(Driver::connection)
+    }
+
+    pub(super) fn owns(&self, from: Path, datagram: &[u8]) -> bool {
+        self.driver
+            .as_ref()
+            .is_some_and(|it| it.owns(from, datagram))
     }
 
     /// Returns whether the datagram is the first of its batch.
     pub(super) fn handle_datagram(&mut self, datagram: &mut [u8], now: Instant) -> bool {
-        if let Some(connection) = &mut self.connection {
-            connection.handle(datagram, now, |received| {
+        if let Some(driver) = &mut self.driver {
+            driver.handle_datagram(datagram, now, |received| {
                 receive(&mut self.inflow, received);
             });
         }
@@ -141,28 +145,30 @@ impl State {
     }
 
     pub(super) fn handle_connection_timeout(&mut self, now: Instant) {
-        if let Some(connection) = &mut self.connection {
-            connection.handle_timeout(now, |received| receive(&mut self.inflow, received));
+        if let Some(driver) = &mut self.driver {
+            driver.handle_timeout(now, |received| receive(&mut self.inflow, received));
         }
     }
 
     /// Sends datagrams until none is left, or until the socket is full.
     pub(super) fn transmit(&mut self, own: &Client, now: Instant) {
-        let (connection, most) = (&mut self.connection, self.socket.batch_max());
-        let mut next = |out: &mut Vec<u8>| connection.as_mut()?.poll_transmit(now, out);
-        while let Some((datagrams, segment)) = self.unsent.fill(most, &mut next) {
-            if !self.socket.try_send(self.path, datagrams, segment) {
-                return own.is_blocked.set(true);
+        let Some(driver) = &mut self.driver else {
+            return;
+        };
+        let try_send = |path: Path, datagrams: &[u8], segment: usize| {
+            let is_taken = self.socket.try_send(path, datagrams, segment);
+            if is_taken {
+                own.context.metrics.sent(Protocol::Srt, datagrams.len());
             }
-            own.context.metrics.sent(Protocol::Srt, datagrams.len());
-            self.unsent.take();
-        }
-        own.is_blocked.set(false);
+            is_taken
+        };
+        let is_sent = driver.transmit(|| now, self.socket.batch_max(), try_send);
+        own.is_blocked.set(!is_sent);
     }
 
     /// Brings the charge up to date, and ends a client that the process cannot afford.
     fn charge(&mut self, own: &Rc<Client>, now: Instant) {
-        let held = self.connection.as_ref().map_or(0, Connection::held) + self.unsent.capacity();
+        let held = self.driver.as_ref().map_or(0, Driver::held);
         let held = held + self.inflow.as_ref().map_or(0, |it| it.held());
         if let Err(short) = own.admitted.charge.hold_about(held, &mut self.charged) {
             self.expel(own, short.into(), now);
@@ -170,7 +176,7 @@ impl State {
     }
 
     fn report(&mut self, now: Instant) {
-        if let Some((session, connection)) = self.trace.session().zip(self.connection.as_ref()) {
+        if let Some((session, connection)) = self.trace.session().zip(self.connection()) {
             let dropped = self.inflow.as_ref().map_or(0, |it| it.dropped());
             session.set_damaged(dropped);
             session.set_link(&connection.stats(), connection.is_encrypted(), dropped);
@@ -181,16 +187,12 @@ impl State {
     // ----- the end
 
     pub(super) fn is_over(&self) -> bool {
-        self.ringing.is_none()
-            && self
-                .connection
-                .as_ref()
-                .is_none_or(|it| it.closed().is_some())
+        self.ringing.is_none() && self.connection().is_none_or(|it| it.closed().is_some())
     }
 
     /// How a publish ends, once the client [is over](Self::is_over).
     pub(super) fn parting(&self) -> Parting<'static> {
-        match self.connection.as_ref().and_then(Connection::closed) {
+        match self.connection().and_then(Connection::closed) {
             _ if self.is_expelled => Parting::Closed,
             Some(Closed::ByPeer) => Parting::Unpublished,
             Some(Closed::TimedOut) => Parting::Silent,
@@ -275,8 +277,7 @@ impl Adapter for State {
 
     fn make_room(&mut self, own: &Rc<Client>) {
         let taken = self
-            .connection
-            .as_ref()
+            .connection()
             .map_or(0, |it| it.stats().bytes.saturating_sub(it.held() as u64));
         if let Some(why) = own.admitted.charge.must_close(taken, self.awaits_acks) {
             self.expel(own, Fault::new("limit", why), Instant::now());
