@@ -1,17 +1,15 @@
 //! The stored form of numbers and texts: LEB128, and a length before the bytes.
 
+use model::leb128;
+
 #[derive(Default)]
 pub(crate) struct Writer(pub(crate) Vec<u8>);
 
 pub(crate) struct Reader<'a>(pub(crate) &'a [u8]);
 
 impl Writer {
-    pub(crate) fn number(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.0.push(number.to_le_bytes()[0] | 0x80);
-            number >>= 7;
-        }
-        self.0.push(number.to_le_bytes()[0]);
+    pub(crate) fn number(&mut self, number: u64) {
+        leb128::put(&mut self.0, number);
     }
 
     pub(crate) fn text(&mut self, text: &str) {
@@ -29,15 +27,7 @@ impl Writer {
 
 impl Reader<'_> {
     pub(crate) fn number(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..u64::BITS).step_by(7) {
-            let byte = self.0.split_off_first()?;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some(number);
-            }
-        }
-        None
+        leb128::take(&mut self.0)
     }
 
     /// A time in seconds or milliseconds, small enough for all arithmetic with it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use model::{LogIndex, NodeId};
+use model::{LogIndex, NodeId, leb128};
 use prost011::Message as _;
 use raft::StateRole;
 use raft::eraftpb::{EntryType, Message, MessageType, Snapshot};
@@ -341,15 +341,15 @@ fn entries_in(mut bytes: &[u8]) -> Option<usize> {
     const ENTRIES: u64 = 7 << 3 | 2;
     let mut entries = 0;
     while !bytes.is_empty() {
-        let key = varint(&mut bytes)?;
+        let key = leb128::take(&mut bytes)?;
         entries += usize::from(key == ENTRIES);
         let skip = match key & 7 {
             0 => {
-                varint(&mut bytes)?;
+                leb128::take(&mut bytes)?;
                 0
             }
             1 => 8,
-            2 => varint(&mut bytes)?,
+            2 => leb128::take(&mut bytes)?,
             5 => 4,
             // Groups: our messages have none.
             _ => return None,
@@ -357,17 +357,4 @@ fn entries_in(mut bytes: &[u8]) -> Option<usize> {
         bytes = bytes.get(usize::try_from(skip).ok()?..)?;
     }
     Some(entries)
-}
-
-fn varint(bytes: &mut &[u8]) -> Option<u64> {
-    let mut value = 0_u64;
-    for shift in (0..64).step_by(7) {
-        let (first, rest) = bytes.split_first()?;
-        *bytes = rest;
-        value |= u64::from(first & 0x7f) << shift;
-        if first & 0x80 == 0 {
-            return Some(value);
-        }
-    }
-    None
 }

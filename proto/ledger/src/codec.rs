@@ -17,10 +17,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
-use model::NameError;
+use model::{NameError, leb128};
 
 use crate::limits::PART_BYTES;
 pub(crate) use layout::layout;
+pub(crate) use model::leb128::put as put_u64;
 
 /// The format that is written, and the only one that is accepted.
 pub const FORMAT: u8 = 2;
@@ -195,25 +196,16 @@ impl<'a> Reader<'a> {
 
     /// LEB128 in its shortest form.
     pub(crate) fn u64(&mut self) -> Result<u64, Error> {
-        let mut value = 0u64;
-        for shift in (0..64).step_by(7) {
-            let byte = self.u8()?;
-            let bits = u64::from(byte & 0x7f);
+        let before = self.rest;
+        let value = leb128::take(&mut self.rest);
+        let len = before.len() - self.rest.len();
+        match before[..len] {
+            // A final zero byte is padding, unless it is the only one.
+            [_, .., 0] => Err(Error::Number),
             // The tenth byte has room for one bit.
-            if shift == 63 && bits > 1 {
-                return Err(Error::Number);
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                // A final zero byte is padding, unless it is the only one.
-                return if bits == 0 && shift > 0 {
-                    Err(Error::Number)
-                } else {
-                    Ok(value)
-                };
-            }
+            [.., 2..=0xff] if len == leb128::BYTES_MAX => Err(Error::Number),
+            _ => value.ok_or(Error::Short),
         }
-        Err(Error::Number)
     }
 
     /// A count of items that follow, each of at least one byte.
@@ -273,15 +265,6 @@ impl<'a> Reader<'a> {
         let name = names.get(usize::from(tag)).copied();
         name.ok_or(Error::Tag { of, tag })
     }
-}
-
-/// LEB128 in its shortest form.
-pub(crate) fn put_u64(to: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        to.push(value.to_le_bytes()[0] | 0x80);
-        value >>= 7;
-    }
-    to.push(value.to_le_bytes()[0]);
 }
 
 /// A length or a count.

@@ -4,6 +4,7 @@
 //!   cheap to clone afterwards.
 //! * [`id`]: identities (`EdgeId`, `SessionId`, `Epoch`).
 //! * [`frame`]: one media message with its class, [`Frame`].
+//! * [`leb128`]: numbers of variable length, for stored and transmitted formats.
 //! * [`object`]: the parts of a remote SharedObject.
 //! * [`recording`]: what a publisher wants of its recording.
 //! * [`secret`]: texts that must not be printed, [`Secret`].
@@ -15,6 +16,7 @@ pub mod date;
 pub mod frame;
 pub mod id;
 pub mod key;
+pub mod leb128;
 pub mod name;
 pub mod object;
 pub mod prefetch;

@@ -9,9 +9,9 @@ use std::str::FromStr;
 use bytes::Bytes;
 use ledger::tables::Schema;
 use model::Epoch;
+use model::leb128::{put, take};
 
 pub(crate) use self::span::{DATING_MS, Publish, Span};
-use crate::packed::{put, take};
 use crate::piece::Piece;
 
 /// Characters of a title.

@@ -5,7 +5,7 @@
 //!   segment = 9 numbers, each the difference from what the segment before predicts, zigzag and LEB128
 //! ```
 
-use model::{Epoch, MediaTime, RecordMode};
+use model::{Epoch, MediaTime, RecordMode, leb128};
 
 use crate::piece::Piece;
 
@@ -29,10 +29,7 @@ pub fn pack(pieces: &[Piece]) -> Vec<u8> {
         let fields = fields(piece);
         for (field, expected) in fields.iter().zip(expected) {
             let difference = field.wrapping_sub(expected).cast_signed();
-            put(
-                &mut out,
-                (difference << 1 ^ difference >> 63).cast_unsigned(),
-            );
+            leb128::put_signed(&mut out, difference);
         }
         expected = following(fields);
     }
@@ -47,8 +44,7 @@ pub fn unpack(bytes: &[u8]) -> Option<Vec<Piece>> {
     let mut fields = Fields::default();
     while !bytes.is_empty() {
         for field in &mut fields {
-            let zigzag = take(&mut bytes)?;
-            *field = field.wrapping_add(zigzag >> 1 ^ (zigzag & 1).wrapping_neg());
+            *field = field.wrapping_add_signed(leb128::take_signed(&mut bytes)?);
         }
         pieces.push(piece(fields)?);
         fields = following(fields);
@@ -94,28 +90,6 @@ const fn following(mut fields: Fields) -> Fields {
     *first = first.wrapping_add(*frames);
     *time = time.wrapping_add(*duration_ms);
     fields
-}
-
-/// Writes a number as LEB128.
-pub(crate) fn put(out: &mut Vec<u8>, mut number: u64) {
-    while number >= 0x80 {
-        out.push(number.to_le_bytes()[0] | 0x80);
-        number >>= 7;
-    }
-    out.push(number.to_le_bytes()[0]);
-}
-
-/// Reads such a number.
-pub(crate) fn take(bytes: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = bytes.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 #[cfg(test)]

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use ledger::tables::Schema;
+use model::leb128::{put, take};
 use model::{Epoch, MediaTime};
 
 use super::{Era, Floor, Numbers, Rank, Recording, Session};
 use crate::limits::{ERAS_MAX, SESSIONS_MAX};
-use crate::packed::{put, take};
 
 impl Schema for Recording {
     const TABLE: &'static str = "recordings";

@@ -4,9 +4,9 @@
 //! row has the numbers of the *newest* segments, and an edge counts back from one of them.
 
 use model::Epoch;
+use model::leb128::{put, take};
 
 use crate::limits::{FIRST_FRAMES_MAX, MARKS_MAX};
-use crate::packed::{put, take};
 use crate::piece::Piece;
 
 /// How many segments and discontinuities precede a segment, including those that are gone.

@@ -1,5 +1,7 @@
 //! Where frames are in a file, in some 5 bytes each: a film of two days has 13 million.
 
+use model::leb128::{put, put_signed, take, take_signed};
+
 use super::DELTA;
 
 /// A frame in the file.
@@ -67,13 +69,16 @@ impl Samples {
         if form == LATER_FORM {
             self.0.push(sample.form & !DELTA);
         }
-        self.number(sample.len.into());
-        self.signed(i64::from(sample.time) - i64::from(before.time));
+        put(&mut self.0, sample.len.into());
+        put_signed(&mut self.0, i64::from(sample.time) - i64::from(before.time));
         if !is_behind {
-            self.signed(sample.at.wrapping_sub(before.end).cast_signed());
+            put_signed(
+                &mut self.0,
+                sample.at.wrapping_sub(before.end).cast_signed(),
+            );
         }
         if !is_same {
-            self.signed(sample.composition.into());
+            put_signed(&mut self.0, sample.composition.into());
         }
         before.note(sample);
     }
@@ -84,19 +89,6 @@ impl Samples {
             bytes: self.0.get(place..).unwrap_or_default(),
             before: Before::default(),
         }
-    }
-
-    fn number(&mut self, mut number: u64) {
-        while number >= 0x80 {
-            self.0.push(number.to_le_bytes()[0] | 0x80);
-            number >>= 7;
-        }
-        self.0.push(number.to_le_bytes()[0]);
-    }
-
-    /// Small numbers are short, whatever their sign is.
-    fn signed(&mut self, number: i64) {
-        self.number((number << 1 ^ number >> 63).cast_unsigned());
     }
 }
 
@@ -116,26 +108,6 @@ pub(super) struct Reading<'a> {
     before: Before,
 }
 
-impl Reading<'_> {
-    fn number(&mut self) -> Option<u64> {
-        let mut number = 0;
-        for shift in (0..64).step_by(7) {
-            let (byte, rest) = self.bytes.split_first()?;
-            self.bytes = rest;
-            number |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some(number);
-            }
-        }
-        None
-    }
-
-    fn signed(&mut self) -> Option<i64> {
-        let number = self.number()?;
-        Some((number >> 1).cast_signed() ^ -(number & 1).cast_signed())
-    }
-}
-
 impl Iterator for Reading<'_> {
     type Item = Sample;
 
@@ -144,17 +116,20 @@ impl Iterator for Reading<'_> {
         self.bytes = rest;
         let of = usize::from(first & FORM);
         let form = match first & FORM {
-            LATER_FORM => u8::try_from(self.number()?).ok()?,
+            LATER_FORM => u8::try_from(take(&mut self.bytes)?).ok()?,
             form => form,
         };
-        let len = u32::try_from(self.number()?).ok()?;
-        let time = i64::from(self.before.time) + self.signed()?;
+        let len = u32::try_from(take(&mut self.bytes)?).ok()?;
+        let time = i64::from(self.before.time) + take_signed(&mut self.bytes)?;
         let at = match first & BEHIND {
-            0 => self.before.end.wrapping_add(self.signed()?.cast_unsigned()),
+            0 => self
+                .before
+                .end
+                .wrapping_add(take_signed(&mut self.bytes)?.cast_unsigned()),
             _ => self.before.ends[of],
         };
         let composition = match first & SAME {
-            0 => i32::try_from(self.signed()?).ok()?,
+            0 => i32::try_from(take_signed(&mut self.bytes)?).ok()?,
             _ => self.before.compositions[of],
         };
         let sample = Sample {
