@@ -9,6 +9,7 @@ pub struct Reader<'a> {
 
 impl<'a> Reader<'a> {
     /// Reads from the first bit of `data`.
+    #[inline]
     pub const fn new(data: &'a [u8]) -> Self {
         Self { data, at: 0 }
     }
@@ -19,6 +20,7 @@ impl<'a> Reader<'a> {
     }
 
     /// A field of up to 32 bits.
+    #[inline]
     pub fn take(&mut self, len: usize) -> Option<u32> {
         let end = self.at + len;
         let bytes = self.data.get(self.at / 8..end.div_ceil(8))?;

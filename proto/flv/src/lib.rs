@@ -2,7 +2,7 @@
 //!
 //! Media enters the system through [`frame`]: it takes a message's body, looks at its first
 //! bytes once, and gives a [`model::Frame`] with the verdict that everything behind it goes
-//! by. Nothing here decodes pictures or reads a codec's configuration; the body is never
+//! by. The classification decodes nothing and reads no configuration; the body is never
 //! rewritten, only sliced. [`content`] finds the codec's own data in it. [`Tracks`] makes a new
 //! message of track 0 for players without multitrack.
 //!
@@ -33,8 +33,9 @@
 //! Slots distinguish data that is valid at the same time. [`slot`](mod@slot) describes the layout
 //! for audio and video; for data, the slot is a hash of the name, [`slot_of`].
 //!
-//! [`file`](mod@file) reads and writes FLV files.
+//! [`file`](mod@file) reads and writes FLV files. [`nal`] and [`aac`] read the headers of H.264, HEVC and AAC for all containers.
 
+pub mod aac;
 pub mod bits;
 pub mod file;
 pub mod limits;

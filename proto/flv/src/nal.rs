@@ -1,10 +1,17 @@
-//! The NAL units at the beginning of an H.264 or HEVC frame.
+//! The NAL units of H.264 and HEVC: where they begin and end, their types, and the few fields that say where decoding may begin.
 //!
 //! Some encoders mark every frame as a key frame. Viewers and segments would then begin at frames that cannot be decoded, so
-//! the classification checks that mark against the first slice.
+//! the classification checks that mark against the [`leading`] units.
+
+mod framing;
+mod header;
 
 use model::FourCc;
 
+pub use self::framing::{
+    START_CODE, Sets, between_start_codes, by_length, find_start_code, units, without_padding,
+};
+pub use self::header::{FORBIDDEN_BIT, HEVC_SPS, ROLE_BYTES, Role, SetType, Syntax, UnitType};
 use crate::bits::Reader;
 
 /// A NAL unit, without its header.
@@ -18,6 +25,17 @@ pub enum Unit<'a> {
     Set,
     /// A delimiter, filler, or an unknown unit.
     Other,
+}
+
+/// How a slice of H.264 is predicted (table 7-6).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SliceType {
+    /// A P slice.
+    Predicted,
+    /// A B slice.
+    Bidirectional,
+    /// An I slice.
+    Intra,
 }
 
 /// Units before the first slice that are read, at most.
@@ -34,15 +52,10 @@ pub fn leading(codec: FourCc, data: &[u8]) -> impl Iterator<Item = Unit<'_>> {
     let mut rest = data;
     let next = move || {
         let whole = match has_start_codes {
-            true => &rest[rest.windows(3).position(|it| it == [0, 0, 1])? + 3..],
-            false => {
-                let (len, after) = rest.split_first_chunk()?;
-                let (whole, after) = after.split_at_checked(u32::from_be_bytes(*len) as usize)?;
-                rest = after;
-                whole
-            }
+            true => &rest[find_start_code(rest)? + START_CODE.len()..],
+            false => by_length(&mut rest)?,
         };
-        let mut unit = unit(codec, whole)?;
+        let mut unit = unit(Syntax::of(codec)?, whole)?;
         if has_start_codes {
             rest = whole;
         }
@@ -59,21 +72,15 @@ pub fn leading(codec: FourCc, data: &[u8]) -> impl Iterator<Item = Unit<'_>> {
     std::iter::from_fn(next).take(UNITS_MAX)
 }
 
-fn unit(codec: FourCc, whole: &[u8]) -> Option<Unit<'_>> {
-    Some(match (&codec.0, whole) {
-        (b"avc1", [header @ ..0x80, body @ ..]) => match header & 0x1f {
-            kind @ 1..=5 => Unit::Slice(kind, body),
-            6 => Unit::Sei(body),
-            7 | 8 => Unit::Set,
-            _ => Unit::Other,
-        },
-        (b"hvc1", [header @ ..0x80, _, body @ ..]) => match header >> 1 {
-            kind @ 0..=31 => Unit::Slice(kind, body),
-            32..=34 => Unit::Set,
-            39 => Unit::Sei(body),
-            _ => Unit::Other,
-        },
-        _ => return None,
+/// `None` if the header is truncated or invalid.
+fn unit(syntax: Syntax, whole: &[u8]) -> Option<Unit<'_>> {
+    let first = *whole.first().filter(|first| *first & FORBIDDEN_BIT == 0)?;
+    let body = whole.get(syntax.header_len()..)?;
+    Some(match syntax.unit_type(first) {
+        UnitType::Slice => Unit::Slice(syntax.type_number(first), body),
+        UnitType::Sei => Unit::Sei(body),
+        UnitType::Set(_) => Unit::Set,
+        UnitType::Delimiter | UnitType::Filler | UnitType::Suffix | UnitType::Other => Unit::Other,
     })
 }
 
@@ -85,6 +92,27 @@ pub fn unescaped(body: &[u8]) -> impl Iterator<Item = u8> {
         zeros = if *byte == 0 { zeros + 1 } else { 0 };
         !is_inserted
     })
+}
+
+/// The first bytes of the body of a slice, [`unescaped`] and padded with zeros. They include the frame number and the field flags.
+#[must_use]
+pub fn slice_head(body: &[u8]) -> [u8; 16] {
+    let mut bytes = unescaped(body);
+    std::array::from_fn(|_| bytes.next().unwrap_or_default())
+}
+
+/// The type of a slice of H.264 with this body. `None` for a switching slice, and for an invalid one.
+#[must_use]
+pub fn slice_type(body: &[u8]) -> Option<SliceType> {
+    let head = slice_head(body);
+    let mut bits = Reader::new(&head);
+    bits.skip_codes(1)?;
+    match bits.golomb()? {
+        0 | 5 => Some(SliceType::Predicted),
+        1 | 6 => Some(SliceType::Bidirectional),
+        2 | 7 => Some(SliceType::Intra),
+        _ => None,
+    }
 }
 
 /// The messages in the body of an SEI unit: their types and payloads.
@@ -117,11 +145,12 @@ pub(crate) fn is_dependent(codec: FourCc, data: &[u8]) -> bool {
     let is_start = |unit| matches!(unit, Unit::Sei(body) if has_recovery_point(body));
     let is_dependent = match leading(codec, data).last() {
         Some(Unit::Slice(kind, body)) => {
-            let mut bits = Reader::new(body);
             // In both codecs, the first slice of a picture begins with a 1.
-            bits.flag() == Some(true)
+            Reader::new(body).flag() == Some(true)
                 && match &codec.0 {
-                    b"avc1" => kind == 1 && matches!(bits.golomb(), Some(0 | 1 | 5 | 6)),
+                    b"avc1" => {
+                        kind == 1 && slice_type(body).is_some_and(|it| it != SliceType::Intra)
+                    }
                     _ => kind <= 9,
                 }
         }
@@ -135,12 +164,40 @@ pub(crate) fn is_dependent(codec: FourCc, data: &[u8]) -> bool {
 mod tests {
     use model::Class;
 
+    use super::*;
+
     const IDR: &[u8] = b"\x65\x88\x84";
     const INTRA: &[u8] = b"\x41\x88\x84";
     const PREDICTED: &[u8] = b"\x41\x9a\x21";
     const TIMING: &[u8] = b"\x06\x01\x04\0\0\x03\x01\x06\x80";
     const RECOVERY: &[u8] = b"\x06\x01\x04\0\0\x03\x01\x07\x06\x01\xc4\x80";
     const SPS: &[u8] = b"\x67\x42\xc0";
+
+    #[test]
+    fn a_role_depends_on_more_than_the_type() {
+        let (h264, hevc, sps) = (Syntax::H264, Syntax::Hevc, SetType::Sequence);
+        for (syntax, unit, unit_type, role) in [
+            (h264, SPS, UnitType::Set(sps), Role::Set(sps)),
+            (h264, b"\xe7\x42", UnitType::Set(sps), Role::Filler),
+            (h264, b"\x00\x80", UnitType::Other, Role::Filler),
+            (h264, b"\x03\x80", UnitType::Slice, Role::Other),
+            (h264, b"\x0a", UnitType::Suffix, Role::Other),
+            (hevc, b"\x42", UnitType::Set(sps), Role::Set(sps)),
+            (hevc, b"\x42\x09", UnitType::Set(sps), Role::Other),
+        ] {
+            assert_eq!(syntax.unit_type(unit[0]), unit_type, "{unit:02x?}");
+            assert_eq!(syntax.role(unit), role, "{unit:02x?}");
+        }
+    }
+
+    #[test]
+    fn padding_and_empty_units_get_no_lengths() {
+        let data = b"\0\0\0\x01\x67a\0\0\0\x01\0\0\x01\x65b\0\0\x01";
+        let found: Vec<_> = between_start_codes(data).collect();
+        assert_eq!(found, [&b"\x67a\0"[..], b"\x65b"]);
+        let converted = Syntax::H264.with_lengths(data).unwrap();
+        assert_eq!(converted, b"\0\0\0\x02\x67a\0\0\0\x02\x65b");
+    }
 
     #[test]
     fn a_frame_that_is_marked_as_a_key_frame_is_one_unless_its_units_prove_otherwise() {

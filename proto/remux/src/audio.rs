@@ -1,6 +1,6 @@
 //! Audio frames and configurations. Track 0 has plain FLV messages, and further tracks have multitrack messages.
 
-pub(crate) mod aac;
+mod latm;
 pub(crate) mod splitter;
 
 use model::{FourCc, Frame, Kind, MediaTime};

@@ -1,16 +1,19 @@
 //! Video frames from the NAL units of H.264 and HEVC.
 
-pub(crate) mod nal;
+mod interlace;
 pub(crate) mod reorder;
+mod set_id;
 pub(crate) mod splitter;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use flv::nal::Syntax as Codec;
+use flv::nal::{self, Role, SetType, Sets, SliceType};
 use model::{FourCc, Frame, Kind, MediaTime};
-pub use segment::elementary::Syntax as Codec;
-use segment::elementary::{self, Sets};
+use segment::elementary;
 
-use self::nal::{Field, Interlace, Role, SetId, SetType};
+use self::interlace::{Field, Interlace};
+use self::set_id::SetId;
 use crate::limits::{FRAME_BYTES_MAX, PARAMETER_SET_BYTES_MAX, PARAMETER_SETS_MAX};
 use crate::{Notice, classified};
 
@@ -36,11 +39,6 @@ pub fn frame(
     let mut payload = header(codec, composition_ms, is_key, sample.len());
     payload.extend_from_slice(sample);
     classified(Kind::Video, time, payload)
-}
-
-/// The NAL units of a sample in which each has a length of four bytes, up to the first truncated one.
-pub fn units(mut sample: &[u8]) -> impl Iterator<Item = &[u8]> + Clone {
-    std::iter::from_fn(move || elementary::by_length(&mut sample))
 }
 
 /// The FLV header of a frame, with room for exactly `len` more bytes.
@@ -120,10 +118,7 @@ impl Builder {
     /// The codec of the frames.
     #[must_use]
     pub const fn fourcc(&self) -> FourCc {
-        FourCc(match self.codec {
-            Codec::H264 => *b"avc1",
-            Codec::Hevc => *b"hvc1",
-        })
+        self.codec.fourcc()
     }
 
     /// Takes the parameter sets of an `avcC` or `hvcC` record, such as one that was made from SDP.
@@ -146,7 +141,7 @@ impl Builder {
         let mut apart = self.fresh.clone();
         let (mut slice, mut is_key) = (None, false);
         for unit in units.clone() {
-            match nal::role(codec, unit) {
+            match codec.role(unit) {
                 Role::Set(_) => {
                     if let Some(id) = self.learn(unit) {
                         apart.remove(&id);
@@ -156,7 +151,7 @@ impl Builder {
                     slice.get_or_insert(unit);
                     is_key |= key;
                 }
-                Role::Sei => is_key |= nal::has_recovery_point(codec, unit),
+                Role::Sei => is_key |= nal::has_recovery_point(codec.body(unit)),
                 Role::Delimiter | Role::Filler | Role::Other => {}
             }
         }
@@ -164,7 +159,10 @@ impl Builder {
         let fresh = std::mem::take(&mut self.fresh);
         self.forget_old_sequence(&fresh);
         self.has_marked_keys |= is_key;
-        is_key |= !self.has_marked_keys && !fresh.is_empty() && nal::is_intra(codec, slice);
+        is_key |= !self.has_marked_keys
+            && !fresh.is_empty()
+            && codec == Codec::H264
+            && nal::slice_type(codec.body(slice)) == Some(SliceType::Intra);
 
         let field = self.interlace.and_then(|it| it.field(slice));
         let is_pair = |first: &mut FirstField| field.is_some_and(|it| it.follows(first.field));
@@ -188,7 +186,7 @@ impl Builder {
         let in_band = self.has_sets_in_band;
         let apart = apart.iter().filter(|_| in_band);
         let apart = apart.filter_map(|id| self.sets.get(id));
-        let kept = units.filter(|unit| match nal::role(codec, unit) {
+        let kept = units.filter(|unit| match codec.role(unit) {
             Role::Set(_) => in_band,
             Role::Delimiter | Role::Filler => false,
             Role::Slice { .. } | Role::Sei | Role::Other => true,
@@ -257,7 +255,7 @@ impl Builder {
 
     /// Stores a parameter set. `None` if it is invalid or beyond the limits.
     fn learn(&mut self, unit: &[u8]) -> Option<SetId> {
-        let id = nal::set_id(self.codec, unit).filter(|id| {
+        let id = SetId::of(self.codec, unit).filter(|id| {
             let others = self.sets.iter().filter(|(other, _)| *other != id);
             let lens = others.map(|(_, set)| set.len());
             lens.clone().count() < PARAMETER_SETS_MAX

@@ -2,44 +2,25 @@
 //! stop with a decoding error at a sample that has nothing else.
 
 use bytes::{BufMut as _, Bytes};
+use flv::nal::{self, FORBIDDEN_BIT, Syntax, UnitType};
 use model::{FourCc, Frame};
 
 /// Bytes that wait for the next picture, at most.
 const LEADING_MAX: usize = 64 << 10;
 
-/// What a NAL unit is good for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Role {
-    ParameterSet,
-    /// SEI about the next picture.
-    Prefix,
-    Delimiter,
-    /// Filler, the end of a sequence, or SEI about the picture before.
-    Suffix,
-}
-
-/// `None` for a slice, and for a unit that is not known.
-const fn role(codec: FourCc, header: u8) -> Option<Role> {
-    Some(match (&codec.0, header & 0x9f, header >> 1) {
-        (b"avc1", 7 | 8, _) | (b"hvc1", _, 32..=34) => Role::ParameterSet,
-        (b"avc1", 6, _) | (b"hvc1", _, 39) => Role::Prefix,
-        (b"avc1", 9, _) | (b"hvc1", _, 35) => Role::Delimiter,
-        (b"avc1", 10..=12, _) | (b"hvc1", _, 36..=38 | 40) => Role::Suffix,
-        _ => return None,
-    })
-}
-
 /// Takes the first unit of a sample with its length, unless it may be a part of a picture.
-fn take<'a>(codec: FourCc, rest: &mut &'a [u8]) -> Option<(Role, &'a [u8])> {
-    let len = u32::from_be_bytes(*rest.first_chunk()?) as usize;
-    let (unit, after) = rest.split_at_checked(len.checked_add(4)?)?;
-    let role = role(codec, *unit.get(4)?)?;
-    *rest = after;
-    Some((role, unit))
+fn take<'a>(codec: FourCc, rest: &mut &'a [u8]) -> Option<(UnitType, &'a [u8])> {
+    let mut after = *rest;
+    let first = *nal::by_length(&mut after)?.first()?;
+    let unit_type = Syntax::of(codec)?.unit_type(first);
+    if first & FORBIDDEN_BIT != 0 || matches!(unit_type, UnitType::Slice | UnitType::Other) {
+        return None;
+    }
+    Some((unit_type, rest.split_off(..rest.len() - after.len())?))
 }
 
 /// The units of a sample without a picture; `None` for any other sample.
-fn units(codec: FourCc, sample: &[u8]) -> Option<impl Iterator<Item = (Role, &[u8])>> {
+fn units(codec: FourCc, sample: &[u8]) -> Option<impl Iterator<Item = (UnitType, &[u8])>> {
     let mut rest = sample;
     while !rest.is_empty() {
         take(codec, &mut rest)?;
@@ -62,8 +43,8 @@ pub(crate) fn is_needless(
 ) -> bool {
     units(codec, sample).is_some_and(|mut units| {
         let known = known().unwrap_or_default();
-        units.all(|(role, unit)| {
-            role != Role::ParameterSet || known.windows(unit.len()).any(|it| it == unit)
+        units.all(|(unit_type, unit)| {
+            !matches!(unit_type, UnitType::Set(_)) || known.windows(unit.len()).any(|it| it == unit)
         })
     })
 }
@@ -76,8 +57,8 @@ impl Leading {
     /// The sample with the units that came before it; `None` if it has no picture.
     pub(crate) fn join(&mut self, codec: FourCc, sample: Bytes) -> Option<Bytes> {
         if let Some(units) = units(codec, &sample) {
-            for (role, unit) in units {
-                let is_wanted = matches!(role, Role::ParameterSet | Role::Prefix);
+            for (unit_type, unit) in units {
+                let is_wanted = matches!(unit_type, UnitType::Set(_) | UnitType::Sei);
                 if is_wanted && self.0.len() + unit.len() <= LEADING_MAX {
                     self.0.put_slice(unit);
                 }
@@ -87,7 +68,7 @@ impl Leading {
         if self.0.is_empty() {
             return Some(sample);
         }
-        let first = take(codec, &mut &sample[..]).filter(|(role, _)| *role == Role::Delimiter);
+        let first = take(codec, &mut &sample[..]).filter(|(it, _)| *it == UnitType::Delimiter);
         let (delimiter, rest) = sample.split_at(first.map_or(0, |(_, unit)| unit.len()));
         let leading = std::mem::take(&mut self.0);
         Some([delimiter, &leading, rest].concat().into())

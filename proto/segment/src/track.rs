@@ -1,12 +1,10 @@
 //! Tracks and samples as MP4 has them, from the configurations and frames that encoders send.
 
-mod aac;
 mod audio;
 mod dolby;
 pub mod elementary;
 mod look;
 mod mp3;
-mod nal;
 mod presentation;
 mod sequence;
 pub(crate) mod silent;
@@ -17,13 +15,14 @@ mod video;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::num::NonZeroU32;
 
+use flv::aac::{self, Adts};
+use flv::nal::Syntax;
 use model::{Class, FourCc, Frame, Kind};
 use shiguredo_mp4::boxes::{SampleEntry, TkhdBox, UnknownBox};
 use shiguredo_mp4::{BoxSize, BoxType, Decode};
 
 use self::audio::FrameLength;
 pub use self::look::{Colours, Look};
-use self::nal::Syntax;
 pub use self::presentation::Presentation;
 
 /// One track of an init segment.
@@ -103,7 +102,7 @@ pub(crate) fn fingerprint(frame: &Frame, has_config: bool) -> Option<u64> {
         (_, Some(syntax)) if !has_config => syntax.parameter_sets(&data)?.hash(&mut hasher),
         (b"av01", _) => video::av1_sequence_header(&data)?.hash(&mut hasher),
         (b"vp09", _) => video::vp9_format(&data)?.hash(&mut hasher),
-        (b"mp4a", _) => aac::adts_config(&data)?.hash(&mut hasher),
+        (b"mp4a", _) => Adts::read(&data)?.config.hash(&mut hasher),
         (b".mp3", _) => mp3::format(&data)?.hash(&mut hasher),
         (b"ac-3" | b"ec-3", _) => dolby::format(&data)?.hash(&mut hasher),
         _ => {}

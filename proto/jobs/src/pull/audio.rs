@@ -243,7 +243,8 @@ impl Audio {
         let passes = match &frame.codec.0 {
             codec if self.treatment == Treatment::ReplaceOpus => codec != b"Opus",
             _ if self.treatment == Treatment::MakeOpus => false,
-            b"mp4a" => config.is_none_or(|it| has_standard_layout(it)),
+            // Browsers do not play channel configuration 0.
+            b"mp4a" => config.is_none_or(|it| flv::aac::has_standard_layout(it)),
             // Only FLV has these, and it is published as an RTMP source is.
             b"lpcm" | b"adpc" | b"nmos" | b"spex" => true,
             _ => false,
@@ -354,17 +355,6 @@ impl Process {
         }
         u32::try_from(self.written).ok()
     }
-}
-
-/// Whether an `AudioSpecificConfig` names its channels by number. Browsers do not play channel configuration 0.
-fn has_standard_layout(config: &[u8]) -> bool {
-    let mut bytes = [0; 8];
-    let len = config.len().min(bytes.len());
-    bytes[..len].copy_from_slice(&config[..len]);
-    let mut bits = u64::from_be_bytes(bytes);
-    bits <<= if bits >> 59 == 31 { 11 } else { 5 };
-    bits <<= if bits >> 60 == 15 { 28 } else { 4 };
-    bits >> 60 != 0
 }
 
 #[cfg(test)]

@@ -2,11 +2,12 @@
 
 use std::collections::VecDeque;
 
+use flv::aac::Adts;
 use model::{Frame, MediaTime};
-use segment::elementary::{self, AAC_RATES, Adts};
+use segment::elementary;
 
 use super::Codec;
-use super::aac::{self, Latm};
+use super::latm::{self, Latm};
 use crate::clock::{self, RATE};
 
 /// Bytes after which frames are given out even if their PES packet goes on.
@@ -52,7 +53,7 @@ impl Format {
             Self::Adts => {
                 Adts::read(data).and_then(|it| (it.len > it.header_len).then_some(it.len))
             }
-            Self::Latm => aac::loas_len(data),
+            Self::Latm => latm::loas_len(data),
             Self::Mpeg => elementary::mpeg_audio(data).map(|it| it.len),
             Self::Ac3 | Self::Eac3 => elementary::dolby(data).map(|it| it.len),
             Self::Opus(_) => opus_packet(data).map(|it| it.end),
@@ -207,9 +208,8 @@ impl Track {
         match self.format {
             Format::Adts => {
                 let header = Adts::read(frame)?;
-                let index = usize::from(u16::from_be_bytes(header.config) >> 7 & 0xf);
-                let time = self.advance(1024 * header.frames, *AAC_RATES.get(index)?)?;
-                let (raw, with_layout) = aac::from_adts(&header, frame);
+                let time = self.advance(1024 * header.frames, header.rate()?)?;
+                let (raw, with_layout) = header.unpack(frame);
                 // Only some frames have the layout.
                 if with_layout.is_some() || !self.config.starts_with(&header.config) {
                     self.configure(with_layout.as_deref().unwrap_or(&header.config), time, out);

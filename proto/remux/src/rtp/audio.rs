@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use flv::aac::{Adts, Head};
 use model::{FourCc, Frame};
 
 use super::{Format, Packet};
@@ -29,11 +30,6 @@ struct Layout {
     index_bits: [usize; 2],
     frame_micros: i64,
 }
-
-const AAC_RATES: [u32; 13] = [
-    96_000, 88_200, 64_000, 48_000, 44_100, 32_000, 24_000, 22_050, 16_000, 12_000, 11_025, 8_000,
-    7_350,
-];
 
 impl Audio {
     /// `None` if the format is not read.
@@ -118,15 +114,8 @@ impl Layout {
                 .map_or(Some(usual), |it| it.parse().ok());
             given.filter(|bits| *bits <= 16)
         };
-        let mut bits = bits::Reader::new(config);
-        if bits.take(5)? == 31 {
-            return None;
-        }
         // For HE-AAC this is the rate of the core, whose frames have 1,024 samples, too.
-        let rate = match bits.take(4)? {
-            15 => bits.take(24)?,
-            index => *AAC_RATES.get(index as usize)?,
-        };
+        let rate = Head::read(&mut bits::Reader::new(config))?.core_rate()?;
         Some(Self {
             size_bits: number("sizelength", 13).filter(|bits| *bits > 0)?,
             index_bits: [number("indexlength", 3)?, number("indexdeltalength", 3)?],
@@ -152,11 +141,8 @@ impl Layout {
 
 /// Some cameras leave the header of ADTS before each frame.
 fn without_adts(frame: &[u8]) -> &[u8] {
-    match frame {
-        [0xff, 0xf1 | 0xf9, _, _, _, _, _, rest @ ..]
-        | [0xff, 0xf0 | 0xf8, _, _, _, _, _, _, _, rest @ ..] => rest,
-        _ => frame,
-    }
+    let raw = Adts::read(frame).and_then(|header| frame.get(header.header_len..));
+    raw.unwrap_or(frame)
 }
 
 fn unhex(text: &str) -> Option<Vec<u8>> {

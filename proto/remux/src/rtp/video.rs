@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
+use flv::nal::{self, Role, START_CODE, SetType};
 use model::{Class, FourCc, Frame, MediaTime};
 
 use super::order::Order;
@@ -12,7 +13,6 @@ use super::{Format, Packet};
 use crate::Notice;
 use crate::clock::media_time;
 use crate::limits::{FRAME_BYTES_MAX, UNITS_MAX};
-use crate::video::nal::{self, Role, SetType};
 use crate::video::{Builder, Codec, reorder};
 
 /// A video track.
@@ -153,31 +153,33 @@ impl Video {
         std::mem::take(&mut self.has_ended_one)
     }
 
-    /// The length of a NAL unit's header, and the types of aggregation packets and of fragments.
-    const fn syntax(&self) -> (usize, u8, u8) {
+    /// The types of aggregation packets and of fragments.
+    const fn packet_types(&self) -> (u8, u8) {
         match self.codec {
-            Codec::H264 => (1, 24, 28),
-            Codec::Hevc => (2, 48, 49),
+            Codec::H264 => (24, 28),
+            Codec::Hevc => (48, 49),
         }
     }
 
     fn type_of(&self, payload: &[u8]) -> Option<u8> {
-        Some(match self.codec {
-            Codec::H264 => payload.first()? & 0x1f,
-            Codec::Hevc => payload.first()? >> 1 & 0x3f,
-        })
+        Some(self.codec.type_number(*payload.first()?))
     }
 
     /// Whether a payload is a fragment other than the first.
     fn continues(&self, payload: &[u8]) -> bool {
-        let (header_len, _, fragment) = self.syntax();
+        let (_, fragment) = self.packet_types();
         self.type_of(payload) == Some(fragment)
-            && payload.get(header_len).is_some_and(|it| it & 0x80 == 0)
+            && self
+                .codec
+                .body(payload)
+                .first()
+                .is_some_and(|it| it & 0x80 == 0)
     }
 
     /// `None` if the payload is invalid.
     fn unpack(&mut self, payload: &[u8], out: &mut VecDeque<Frame>) -> Option<()> {
-        let (header_len, aggregation, fragment) = self.syntax();
+        let header_len = self.codec.header_len();
+        let (aggregation, fragment) = self.packet_types();
         // Some servers send empty packets as padding.
         let Some(kind) = self.type_of(payload) else {
             return Some(());
@@ -222,13 +224,13 @@ impl Video {
     fn end_unit(&mut self, mut start: usize, out: &mut VecDeque<Frame>) {
         loop {
             let rest = &self.bytes[start..];
-            let role = nal::role(self.codec, rest);
-            let may_have_more = start > 0 && self.bytes[..start].ends_with(&[0, 0, 1])
+            let role = self.codec.role(rest);
+            let may_have_more = start > 0 && self.bytes[..start].ends_with(START_CODE)
                 || !matches!(role, Role::Slice { .. });
-            let next = may_have_more.then(|| memchr::memmem::find(rest, &[0, 0, 1]));
+            let next = may_have_more.then(|| nal::find_start_code(rest));
             let next = next.flatten().filter(|_| self.units.len() < UNITS_MAX);
             let unit = &rest[..next.unwrap_or(rest.len())];
-            let len = unit.iter().rposition(|it| *it != 0).map_or(0, |it| it + 1);
+            let len = nal::without_padding(unit).len();
             match role {
                 Role::Slice { is_first: true, .. } if self.has_slice => {
                     let rest = self.bytes.split_off(start);
@@ -248,7 +250,7 @@ impl Video {
             self.has_slice |= matches!(role, Role::Slice { .. });
             self.units.push(start..start + len);
             let Some(next) = next else { return };
-            start += next + 3;
+            start += next + START_CODE.len();
         }
     }
 
@@ -256,13 +258,13 @@ impl Video {
     fn end_picture(&mut self, out: &mut VecDeque<Frame>) {
         let (codec, ms) = (self.codec, self.ms);
         let units = self.units.iter().map(|it| &self.bytes[it.clone()]);
-        let mut slices = units.clone().filter_map(|it| match nal::role(codec, it) {
+        let mut slices = units.clone().filter_map(|it| match codec.role(it) {
             Role::Slice { is_first, .. } => Some((it, is_first)),
             Role::Set(_) | Role::Sei | Role::Delimiter | Role::Filler | Role::Other => None,
         });
         let Some((slice, is_first)) = slices.next() else {
             // The builder keeps parameter sets. They must not pile up here while no picture comes.
-            if units.clone().all(|it| nal::role(codec, it) != Role::Sei) {
+            if units.clone().all(|it| codec.role(it) != Role::Sei) {
                 self.builder.push(units, MediaTime(0), 0, out);
                 self.clear();
             }

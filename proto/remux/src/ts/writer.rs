@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use flv::aac::{self, Adts};
 use model::{Class, FourCc, Frame, Kind, MediaTime};
-use segment::elementary::{self, Adts};
+use segment::elementary;
 use segment::transport::{self, AUDIO, Pes, Stream, VIDEO};
 
 use super::PACKET;
-use crate::audio::aac;
 use crate::bits;
 use crate::limits::AUDIO_TRACKS_MAX;
 use crate::notice::{Notice, Notices};

@@ -2,15 +2,13 @@
 
 use std::collections::VecDeque;
 
+use flv::nal::{self, ROLE_BYTES, Role, START_CODE, SetType};
 use model::Frame;
 
-use super::nal::{self, ROLE_BYTES, Role, SetType};
 use super::{Builder, Codec};
 use crate::Notice;
 use crate::clock::{self, RATE, Stamp};
 use crate::limits::{FRAME_BYTES_MAX, UNITS_MAX};
-
-const START_CODE: &[u8] = &[0, 0, 1];
 
 /// Access units that wait for a second timestamp, which shows the frame rate. One is due every 0.7 s.
 const UNSTAMPED_MAX: usize = 45;
@@ -114,7 +112,7 @@ impl Splitter {
         self.spans_packets |= match &data[zeros..] {
             [] => false,
             [1, unit @ ..] if zeros >= 2 => {
-                let role = nal::role(self.builder.codec, unit);
+                let role = self.builder.codec.role(unit);
                 matches!(role, Role::Slice { is_first, .. } if !is_first)
             }
             _ => true,
@@ -174,9 +172,7 @@ impl Splitter {
             let units = &self.units[index..];
             let nal_units = (units[0].first..first_of(units.get(1))).map(|index| {
                 let end = starts.get(index + 1).copied().unwrap_or(data.len());
-                let unit = &data[starts[index] + START_CODE.len()..end];
-                // Zeros at the end are padding, or belong to a long start code.
-                &unit[..unit.iter().rposition(|it| *it != 0).map_or(0, |it| it + 1)]
+                nal::without_padding(&data[starts[index] + START_CODE.len()..end])
             });
             let Some(Stamp { decoded, shown }) = self.pace.place(units) else {
                 continue;
@@ -210,7 +206,7 @@ impl Splitter {
             .max(from);
         for at in memchr::memmem::find_iter(&self.data[from..until], START_CODE) {
             let at = from + at;
-            let role = nal::role(self.builder.codec, &self.data[at + START_CODE.len()..]);
+            let role = self.builder.codec.role(&self.data[at + START_CODE.len()..]);
             let is_aligned = |offset: usize| offset <= at && at - offset <= 1;
             let open = self.units.last().copied();
             let is_own = |stamp: Stamp| open.is_some_and(|it| it.stamp == Some(stamp));

@@ -61,7 +61,7 @@ impl Intake {
             if is_first || packet.follows_loss {
                 self.ask_at = Some(now_ms);
             }
-            let mut units = units(frame.payload).peekable();
+            let mut units = flv::nal::between_start_codes(frame.payload).peekable();
             while let Some(unit) = units.next() {
                 (packet.payload, packet.is_marked) = (unit, units.peek().is_none());
                 self.reader.push(&packet, now_ms);
@@ -118,15 +118,4 @@ impl Intake {
     pub fn held(&self) -> usize {
         self.reader.held()
     }
-}
-
-/// The NAL units between start codes.
-fn units(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let all = std::iter::from_fn(move || {
-        let end = memchr::memmem::find(rest, &[0, 0, 1]);
-        let unit = &rest[..end.or((!rest.is_empty()).then_some(rest.len()))?];
-        rest = end.map_or(&[], |end| &rest[end + 3..]);
-        Some(unit)
-    });
-    all.filter(|unit| unit.iter().any(|byte| *byte != 0))
 }

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use flv::nal::Syntax;
 use model::Kind;
-use segment::elementary::{self, Syntax};
+use segment::elementary;
 use segment::transport::{self, Stream};
 
 pub(crate) const VIDEO: u16 = 65;

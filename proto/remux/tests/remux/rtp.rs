@@ -2,8 +2,8 @@
 
 use model::{Class, Frame, Kind};
 use proptest::prelude::*;
+use selvage_remux::fuzzing;
 use selvage_remux::rtp::{Audio, Format, Packet, Reader, Video};
-use selvage_remux::{fuzzing, video};
 
 use super::{contents, input, media, pattern, seeded, times};
 
@@ -182,7 +182,11 @@ fn a_camera_may_pack_and_mark_its_units_in_odd_ways() {
     }
     assert_eq!(pattern(&camera.frames), "CKdCK");
     assert_eq!(camera.shown(), [1_040, 1_080, 1_120]);
-    let units = |data: &Vec<u8>| video::units(data).map(<[u8]>::to_vec).collect::<Vec<_>>();
+    let units = |data: &Vec<u8>| {
+        flv::nal::units(data)
+            .map(<[u8]>::to_vec)
+            .collect::<Vec<_>>()
+    };
     let contents = contents(&media(&camera.frames, Kind::Video));
     assert_eq!(
         contents.iter().map(units).collect::<Vec<_>>(),

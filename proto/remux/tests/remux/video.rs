@@ -20,7 +20,9 @@ fn read_units(units: &[&[&[u8]]]) -> Vec<model::Frame> {
 }
 
 fn units(frame: &model::Frame) -> Vec<Vec<u8>> {
-    video::units(&content(frame)).map(<[u8]>::to_vec).collect()
+    flv::nal::units(&content(frame))
+        .map(<[u8]>::to_vec)
+        .collect()
 }
 
 #[test]

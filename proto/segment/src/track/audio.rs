@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use flv::aac::{self, Adts};
 use model::FourCc;
 use shiguredo_mp4::boxes::{
     AudioSampleEntryFields, DflaBox, DopsBox, EsdsBox, FlacBox, Mp4aBox, OpusBox, SampleEntry,
@@ -11,7 +12,7 @@ use shiguredo_mp4::descriptors::{
 };
 use shiguredo_mp4::{Encode as _, FixedPointNumber, Uint, codec_string};
 
-use super::{Presentation, Track, aac, dolby, mp3, raw, read};
+use super::{Presentation, Track, dolby, mp3, raw, read};
 
 /// How long an audio sample is. A message may have several frames of AAC in ADTS, of MP3 and of AC-3.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -43,8 +44,8 @@ impl Track {
     pub(super) fn audio(codec: FourCc, config: &[u8], first: &[u8]) -> Option<Self> {
         match &codec.0 {
             b"mp4a" => aac(config).or_else(|| {
-                let config = aac::adts_config(config).or_else(|| aac::adts_config(first))?;
-                aac(&config).map(Self::revised)
+                let header = Adts::read(config).or_else(|| Adts::read(first))?;
+                aac(&header.config).map(Self::revised)
             }),
             b".mp3" => mp3(first).map(Self::revised),
             b"Opus" if config.starts_with(OPUS_HEAD) => opus(config),
@@ -128,7 +129,7 @@ fn mp4a(audio: AudioSampleEntryFields, object_type: u8, config: Option<&[u8]>) -
 
 fn aac(config: &[u8]) -> Option<Track> {
     const MPEG_4: u8 = DecoderConfigDescriptor::OBJECT_TYPE_INDICATION_AUDIO_ISO_IEC_14496_3;
-    let format = aac::format(config)?;
+    let format = aac::Format::read(config)?;
     let entry = mp4a(audible(format.channels, format.rate), MPEG_4, Some(config));
     let mut track = track(entry, format.rate, FrameLength::Aac(format.samples))?;
     track.is_revised = format.samples != 1024;

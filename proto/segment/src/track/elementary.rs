@@ -1,12 +1,11 @@
 //! The headers of elementary streams, for code that reads and writes other containers.
 
+use flv::nal::{Sets, Syntax};
 use model::Frame;
 use shiguredo_mp4::Encode as _;
 use shiguredo_mp4::boxes::{AvccBox, HvccBox, SampleEntry};
 
-pub use super::aac::{Adts, RATES as AAC_RATES};
 pub use super::audio::opus_samples;
-pub use super::nal::{Sets, Syntax, by_length};
 pub use super::sequence::{Sequence, skip_to_hevc_sequence_id};
 use super::{dolby, mp3, read, video};
 

@@ -1,10 +1,10 @@
 //! How decoded video is shown: the shape of its pixels, its scan, and its colours.
 
+use flv::nal::{HEVC_SPS, Syntax};
 use shiguredo_mp4::bitstream::av1;
 use shiguredo_mp4::boxes::SampleEntry;
 
 use super::Track;
-use super::nal::Syntax;
 use super::sequence::{Sequence, av1_colours};
 
 /// See the [module](self). The default is progressive video with square pixels.
@@ -105,7 +105,6 @@ impl Track {
     reason = "no other entry is made for video"
 )]
 fn coded(entry: &SampleEntry) -> Option<Look> {
-    const HEVC_SPS: u8 = 33;
     let colours = match entry {
         SampleEntry::Avc1(entry) => {
             return Some(Sequence::read(Syntax::H264, entry.avcc_box.sps_list.first()?).look);

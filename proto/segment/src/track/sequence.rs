@@ -1,9 +1,9 @@
 //! Sequence parameter sets of H.264 and HEVC, and sequence headers of AV1.
 
 use flv::bits::Reader;
+use flv::nal::{self, Syntax};
 
 use super::look::{Colours, Look};
-use super::nal::Syntax;
 
 /// What a sequence parameter set says. The fields after a truncated or invalid one have their defaults.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,9 +45,7 @@ impl Sequence {
     /// Reads a NAL unit with its header.
     #[must_use]
     pub fn read(syntax: Syntax, unit: &[u8]) -> Self {
-        let body = unit.get(1 + usize::from(syntax == Syntax::Hevc)..);
-        let content = flv::nal::unescaped(body.unwrap_or_default());
-        let content: Vec<u8> = content.take(SET_MAX).collect();
+        let content: Vec<u8> = nal::unescaped(syntax.body(unit)).take(SET_MAX).collect();
         let (mut this, bits) = (Self::default(), &mut Reader::new(&content));
         let _ = match syntax {
             Syntax::H264 => this.read_h264(bits),

@@ -1,6 +1,7 @@
 //! Silent audio frames.
 
 use bytes::Bytes;
+use flv::aac::{HIGH_EFFICIENCY, Head, LC};
 use flv::bits::{Reader, Writer};
 use shiguredo_mp4::boxes::SampleEntry;
 
@@ -18,12 +19,12 @@ pub(crate) fn aac_config(track: &Track) -> Option<&[u8]> {
 
 /// For AAC-LC in mono or stereo: its configuration without the channels, and the number of channels.
 pub(crate) fn simple_aac(track: &Track) -> Option<([u8; 2], u8)> {
-    const LC: u8 = 2;
     let &[first, second] = aac_config(track)? else {
         return None;
     };
     let channels = second >> 3 & 0xf;
-    (first >> 3 == LC && matches!(channels, 1 | 2)).then_some(([first, second & 0x87], channels))
+    (u32::from(first >> 3) == LC && matches!(channels, 1 | 2))
+        .then_some(([first, second & 0x87], channels))
 }
 
 /// A silent frame of a track, of which `sample` is a frame. There is one for AAC-LC in mono and stereo, MP3 and Opus.
@@ -46,10 +47,10 @@ pub(crate) fn any_aac(track: &Track) -> Option<Bytes> {
     const PAIR: usize = 1;
     const LFE: usize = 3;
     const END: u32 = 7;
-    let mut config = Reader::new(aac_config(track)?);
-    let (object_type, rate) = (config.take(5)?, config.take(4)?);
-    (matches!(object_type, 2 | 5 | 29) && rate != 15).then_some(())?;
-    let elements: &[usize] = match config.take(4)? {
+    let head = Head::read(&mut Reader::new(aac_config(track)?))?;
+    let is_known = head.object_type == LC || HIGH_EFFICIENCY.contains(&head.object_type);
+    (is_known && !head.has_explicit_rate).then_some(())?;
+    let elements: &[usize] = match head.channels {
         1 => &[SINGLE],
         2 => &[PAIR],
         3 => &[SINGLE, PAIR],

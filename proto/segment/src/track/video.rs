@@ -2,6 +2,7 @@
 
 use std::num::NonZeroU32;
 
+use flv::nal::{HEVC_SPS, Sets, Syntax};
 use model::FourCc;
 use shiguredo_mp4::bitstream::{av1, h264, h265, vp9};
 use shiguredo_mp4::boxes::{
@@ -11,7 +12,6 @@ use shiguredo_mp4::boxes::{
 use shiguredo_mp4::{Uint, codec_string};
 
 use super::audio::FrameLength;
-use super::nal::{Sets, Syntax};
 use super::{Presentation, Track, read};
 
 /// Media times are milliseconds.
@@ -120,10 +120,9 @@ fn avc1(config: &[u8]) -> Option<Video> {
 }
 
 fn hvc1(config: &[u8]) -> Option<Video> {
-    const SPS: u8 = 33;
     let hvcc: HvccBox = read(b"hvcC", config)?;
     let mut arrays = hvcc.nalu_arrays.iter();
-    let sets = arrays.find(|array| array.nal_unit_type.get() == SPS)?;
+    let sets = arrays.find(|array| array.nal_unit_type.get() == HEVC_SPS)?;
     let sps = h265::parse_sps(sets.nalus.first()?).ok()?;
     let size = (sps.width, sps.height);
     let entry = Hvc1Box {
