@@ -181,7 +181,7 @@ impl Watch {
             let is_old =
                 index.is_none_or(|it| media.segments.get(it).is_some_and(|it| it.parts.is_empty()));
             // A server may give up a hint if the segmentation changes: the last part of a publish has a longer name, and
-            // an irregular part has a letter before its name.
+            // a transport stream has a letter before its name.
             let stem = |uri: &str| {
                 let name = uri.split('?').next().unwrap_or_default();
                 let stem = name.trim_end_matches(".m4s").trim_end_matches(".ts");

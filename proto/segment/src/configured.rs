@@ -9,30 +9,28 @@ use crate::track::Track;
 /// The first video track and the first audio track that were configured when a segment began.
 #[derive(Debug)]
 pub(crate) struct Configured {
-    pub(crate) tracks: Both<Option<(Slot, Track)>>,
+    slots: Both<Option<Slot>>,
     /// The time of the last frame of these tracks.
     newest: u64,
 }
 
 impl Configured {
     pub(crate) fn new(configs: &[Frame], first: &Frame) -> Self {
-        let track = |medium: Medium| {
+        let slot = |medium: Medium| {
             let own = configs.iter().filter(|it| it.kind == medium.kind());
             let slot = own.map(|config| config.slot).min()?;
             let id = (medium.kind(), u8::try_from(slot.0).ok()?);
-            let track = Track::of(configs, id, Some(first).filter(|it| it.kind == id.0))?;
-            Some((slot, track))
+            Track::of(configs, id, Some(first).filter(|it| it.kind == id.0)).map(|_| slot)
         };
         Self {
-            tracks: Both(Medium::BOTH.map(track)),
+            slots: Both(Medium::BOTH.map(slot)),
             newest: first.time.0,
         }
     }
 
     /// Whether a frame belongs to one of the tracks.
-    pub(crate) fn has(&self, frame: &Frame) -> bool {
-        let track = Medium::of(frame.kind).and_then(|medium| self.tracks[medium].as_ref());
-        track.is_some_and(|(slot, _)| *slot == frame.slot)
+    fn has(&self, frame: &Frame) -> bool {
+        Medium::of(frame.kind).is_some_and(|medium| self.slots[medium] == Some(frame.slot))
     }
 
     /// Takes the next frame. Returns whether the publisher's clock has jumped before it, which ends the segment.

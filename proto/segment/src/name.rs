@@ -6,6 +6,8 @@ use std::fmt;
 
 use model::Epoch;
 
+pub(crate) use self::compat::Unpacked;
+
 /// `EPOCH-NUMBER[.PART][-LAST]` between the prefix and the ending of its [`Form`]. A name determines the bytes of its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Name {
@@ -23,7 +25,7 @@ pub(crate) struct Name {
 pub(crate) enum Form {
     /// As MP4.
     Plain,
-    /// Another spelling of [`Self::Plain`]: see [`compat`].
+    /// Another spelling of [`Self::Plain`], which only requests have: see [`compat`].
     Revised,
     /// As a transport stream whose tables name only audio, or video, too.
     Transport,

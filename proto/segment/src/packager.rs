@@ -175,7 +175,7 @@ impl Packager {
         };
         match frame.class {
             Class::Cut => self.stamp(at, frame, time),
-            Class::Key | Class::Delta | Class::Audio => self.pack(at, &placed, frame.time),
+            Class::Key | Class::Delta | Class::Audio => self.pack(at, &placed),
             Class::Config | Class::Data => {
                 if let Some(open) = self.growing() {
                     open.push_data(at.seq, &placed);
@@ -417,7 +417,6 @@ impl Packager {
         self.close(End::Boundary {
             time,
             shown_until: layout.shown_until,
-            published: frame.time,
         });
         if self
             .segments
@@ -441,13 +440,13 @@ impl Packager {
         self.parts += 1;
     }
 
-    fn pack(&mut self, at: Position, frame: &Frame, published: MediaTime) {
+    fn pack(&mut self, at: Position, frame: &Frame) {
         let Some(open) = self.open.as_mut().filter(|_| !self.is_interrupted) else {
             return;
         };
         let state = |it: &Segment| (it.parts.len(), it.tracks.as_ref().map(Arc::as_ptr));
         let before = state(&open.segment);
-        open.push(at.seq, frame, published, self.configs.frames());
+        open.push(at.seq, frame, self.configs.frames());
         if open.segment.tracks.is_none() {
             self.problem.get_or_insert(Problem::Codec(frame.codec));
         }

@@ -20,8 +20,6 @@ pub(crate) struct Part {
     /// `emsg`, `moof`, `mdat` and the frames, which share the memory of the stream.
     pub(crate) data: Vec<Bytes>,
     pub(crate) bytes: usize,
-    /// Audio frames overlapped, and were shortened.
-    pub(crate) is_squeezed: bool,
     /// Its content, as long as it may have to be packed again.
     pub(crate) draft: Option<Draft>,
 }
@@ -45,14 +43,12 @@ impl Draft {
         audio_track: Option<&Track>,
     ) -> Option<Part> {
         let Both([video, audio]) = &self.samples;
-        let (mut runs, mut is_squeezed) = (Vec::new(), false);
+        let mut runs = Vec::new();
         if !video.is_empty() {
             runs.push(video_run(video, shown_until, numbers[Medium::Video]));
         }
         if let Some(track) = audio_track.filter(|_| !audio.is_empty()) {
-            let run;
-            (run, is_squeezed) = audio_run(audio, track, numbers[Medium::Audio]);
-            runs.push(run);
+            runs.push(audio_run(audio, track, numbers[Medium::Audio]));
         }
         let number = u32::try_from(self.number & 0xffff_ffff).unwrap_or_default();
         let mut header: Vec<u8> = self.cues.iter().flat_map(Cue::emsg).collect();
@@ -66,7 +62,6 @@ impl Draft {
             video_frames,
             bytes: data.iter().map(Bytes::len).sum(),
             data,
-            is_squeezed,
             draft: Some(self),
         })
     }
@@ -112,8 +107,8 @@ fn video_run(samples: &[Sample], end: u64, track: u32) -> Run {
 
 /// An audio frame has its own length, because times in milliseconds are too coarse, and some encoders stamp frames in
 /// bursts. It is longer if the next one is missing, and shorter if the frames stay ahead of their times to the end of the
-/// part. Returns whether one is shorter.
-fn audio_run(samples: &[Sample], track: &Track, number: u32) -> (Run, bool) {
+/// part.
+fn audio_run(samples: &[Sample], track: &Track, number: u32) -> Run {
     let rate = u64::from(track.timescale.get());
     let units = |sample: &Sample| sample.time.saturating_mul(rate).saturating_add(500) / 1_000;
     let time = samples.first().map_or(0, units);
@@ -125,13 +120,13 @@ fn audio_run(samples: &[Sample], track: &Track, number: u32) -> (Run, bool) {
         let at = Some(units(sample)).filter(|at| *at > due + tolerance);
         places.push((at.unwrap_or(due), track.length(&sample.data).into()));
     }
-    let (mut lasting, mut next, mut is_squeezed) = (u64::MAX, None, false);
+    let (mut lasting, mut next) = (u64::MAX, None);
     let mut frames = Vec::with_capacity(samples.len());
     for (sample, (mut at, length)) in samples.iter().zip(places).rev() {
         lasting = lasting.min(at.saturating_sub(units(sample)));
         // FFmpeg overlaps one frame where it repeats a file.
         if lasting > length + rate / 1_000 {
-            (at, is_squeezed) = (at - lasting, true);
+            at -= lasting;
         }
         let duration = next.map_or(length, |next: u64| next.saturating_sub(at).max(1));
         next = Some(next.map_or(at, |next| next.saturating_sub(duration)));
@@ -143,10 +138,9 @@ fn audio_run(samples: &[Sample], track: &Track, number: u32) -> (Run, bool) {
         });
     }
     frames.reverse();
-    let run = Run {
+    Run {
         track: number,
         time,
         frames,
-    };
-    (run, is_squeezed)
+    }
 }

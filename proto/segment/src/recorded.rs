@@ -94,7 +94,7 @@ fn pack<'a>(
                     // Silence stands in its place already.
                     continue;
                 }
-                open.push(seq, frame, frame.time, configs);
+                open.push(seq, frame, configs);
             }
             Class::Config | Class::Data => open.iter_mut().for_each(|it| it.push_data(seq, frame)),
             Class::Cut => open.iter_mut().for_each(|it| it.push_stamp(seq, frame)),

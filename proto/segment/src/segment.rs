@@ -1,13 +1,10 @@
 //! A segment, and how it is divided into parts.
 
-mod compat;
-
 use std::ops::Range;
 use std::sync::Arc;
 
 use model::{Class, Epoch, Frame, MediaTime};
 
-use self::compat::{Marks, OldPackager, Pushed};
 use crate::cue::Cue;
 use crate::cut::{Cut, Layout};
 use crate::draft::{Draft, Sample};
@@ -15,7 +12,7 @@ use crate::limits::{
     CUES_BYTES_MAX, EARLY_MS, PART_MAX_MS, PART_MIN_MS, PART_MS, SILENT_FRAMES_MAX, TARGET_MS,
 };
 use crate::mapping::{Both, Medium};
-use crate::name::{Form, Name};
+use crate::name::{Form, Name, Unpacked};
 use crate::part::Part;
 use crate::pictureless::Leading;
 use crate::silence::{HOLE_MS, Silence};
@@ -33,7 +30,6 @@ pub(crate) struct Segment {
     pub(crate) parts: Vec<Part>,
     pub(crate) listed: Listed,
     truncated: Option<Truncated>,
-    marks: Marks,
 }
 
 /// How much of a segment playlists have. This only advances: a playlist must not withdraw anything (RFC 8216, 6.2.1).
@@ -55,8 +51,7 @@ struct Truncated {
     part: usize,
     /// The number of the last frame that was packed.
     last: u64,
-    /// The number of the last video or audio frame, whether it was packed or not.
-    received: u64,
+    unpacked: Unpacked,
 }
 
 impl Segment {
@@ -82,18 +77,14 @@ impl Segment {
         self.cut.layout.is_some_and(|layout| layout.is_gap)
     }
 
-    /// The name that playlists have for the whole segment, or for a part.
-    pub(crate) fn name(&self, part: Option<usize>) -> Name {
-        self.marks.spell(self.plain_name(part))
-    }
-
     /// Whether a request with this name gets the segment, or its part.
     pub(crate) fn answers_to(&self, name: Name) -> bool {
-        let received = self.truncated.map(|truncated| truncated.received);
-        name == self.name(name.part) || name.is_spelling_of(self.plain_name(name.part), received)
+        let unpacked = self.truncated.map(|truncated| truncated.unpacked);
+        name.is_spelling_of(self.name(name.part), unpacked.unwrap_or(Unpacked::NONE))
     }
 
-    fn plain_name(&self, part: Option<usize>) -> Name {
+    /// The name that playlists have for the whole segment, or for a part.
+    pub(crate) fn name(&self, part: Option<usize>) -> Name {
         let is_from = |first: usize| part.is_none_or(|part| part >= first);
         let truncated = self.truncated.filter(|truncated| is_from(truncated.part));
         Name {
@@ -133,8 +124,6 @@ pub(crate) enum End {
         time: MediaTime,
         /// Until when the last video frame is shown.
         shown_until: MediaTime,
-        /// The publisher's time of the next frame.
-        published: MediaTime,
     },
     /// After its last frame.
     LastFrame,
@@ -163,9 +152,9 @@ pub(crate) struct Open {
     silent_frames: usize,
     /// The number of the last frame that was packed.
     last: u64,
-    /// The number of the last video or audio frame; `None` before the first one.
-    received: Option<u64>,
-    old: Option<OldPackager>,
+    unpacked: Unpacked,
+    /// A video or audio frame has come, whether it was packed or not.
+    has_received: bool,
 }
 
 /// What a segment begins with.
@@ -206,7 +195,6 @@ impl Open {
                 parts: Vec::new(),
                 listed: Listed::No,
                 truncated: None,
-                marks: Marks::default(),
             },
             purpose,
             time: time.0,
@@ -225,8 +213,8 @@ impl Open {
             cue_bytes: 0,
             silent_frames: 0,
             last: seq,
-            received: None,
-            old: None,
+            unpacked: Unpacked::NONE,
+            has_received: false,
         };
         this.renew_tracks();
         this
@@ -245,7 +233,6 @@ impl Open {
             self.cue_bytes += cue.tag.len();
             self.draft.cues.push(cue);
             self.note_packed(seq);
-            self.revise_if(true);
         }
     }
 
@@ -273,7 +260,7 @@ impl Open {
 
     const fn note_packed(&mut self, seq: u64) {
         self.last = seq;
-        self.segment.marks.note_packed();
+        self.unpacked = Unpacked::NONE;
     }
 
     /// Returns whether frames were added.
@@ -288,7 +275,6 @@ impl Open {
         audio.extend(samples.filter(|it| Some(it.time) > newest));
         let added = audio.len() - before;
         self.silent_frames += added;
-        self.revise_if(added > 0);
         added > 0
     }
 
@@ -304,15 +290,9 @@ impl Open {
         (is_last && lacks && is_ahead && self.fill(&times)).then_some(times.end + FRAME_MS)
     }
 
-    /// Adds video or audio. `published` is the publisher's time of the frame.
-    pub(crate) fn push(
-        &mut self,
-        seq: u64,
-        frame: &Frame,
-        published: MediaTime,
-        configs: &[Frame],
-    ) {
-        if self.received.replace(seq).is_none() {
+    /// Adds video or audio.
+    pub(crate) fn push(&mut self, seq: u64, frame: &Frame, configs: &[Frame]) {
+        if !std::mem::replace(&mut self.has_received, true) {
             self.draft.number = seq;
         }
         let taken = self.take(frame, configs);
@@ -323,14 +303,6 @@ impl Open {
         }
         let position = taken.as_ref();
         let position = position.and_then(|(medium, _)| self.position(*medium, frame.time.0));
-        let pushed = Pushed {
-            seq,
-            frame,
-            published,
-            taken: taken.as_ref(),
-            position,
-        };
-        let differs = self.compare_frame(&pushed, configs);
         if let Some(position) = position.filter(|position| self.ends_before(*position)) {
             self.divide(position, frame.time.0);
             if self.purpose == Purpose::Recorded || position >= self.began + PART_MIN_MS {
@@ -338,8 +310,8 @@ impl Open {
                 self.finish(draft, position, frame.time.0);
             }
         }
-        self.revise_if(differs);
         let Some((medium, content)) = taken else {
+            self.unpacked.note(seq);
             return;
         };
         self.note_packed(seq);
@@ -454,15 +426,10 @@ impl Open {
         passed >= PART_MS || is_enough && passed + pause > PART_MAX_MS
     }
 
-    fn is_too_long(&self, end: u64) -> bool {
-        self.purpose == Purpose::Live && end > self.began + PART_MAX_MS
-    }
-
     /// Finishes parts of the usual length until the rest up to `end` fits into one. A pause is divided only when it is
     /// over: browsers drop the video that follows a frame whose duration was too short.
     fn divide(&mut self, end: u64, shown_until: u64) {
-        while self.is_too_long(end) {
-            self.revise_if(true);
+        while self.purpose == Purpose::Live && end > self.began + PART_MAX_MS {
             let draft = self.draft.take_first(PART_MS);
             self.finish(draft, self.began + PART_MS, shown_until);
         }
@@ -472,7 +439,6 @@ impl Open {
         let end = end.max(self.began + 1);
         let audio = self.described[Medium::Audio].as_ref();
         let part = draft.finish((end - self.began, shown_until), self.numbers, audio);
-        self.revise_if(part.as_ref().is_none_or(|part| part.is_squeezed));
         if let Some(mut part) = part {
             if let Some(tracks) = &self.segment.tracks {
                 part.convert(tracks);
@@ -490,7 +456,7 @@ impl Open {
         let truncated = Truncated {
             part: self.segment.parts.len(),
             last: self.last,
-            received: self.received.unwrap_or(self.last),
+            unpacked: self.unpacked,
         };
         self.segment.truncated = Some(truncated);
     }
@@ -498,19 +464,11 @@ impl Open {
     /// The finished segment; `None` if players could not use it.
     pub(crate) fn close(mut self, end: End) -> Option<Segment> {
         let (end, shown_until) = match end {
-            End::Boundary {
-                time,
-                shown_until,
-                published,
-            } => {
-                self.compare_boundary(shown_until, published);
-                (time.0, shown_until.0)
-            }
+            End::Boundary { time, shown_until } => (time.0, shown_until.0),
             End::LastFrame => self.last_frame_ends(None)?,
             End::Pause(end) => self.last_frame_ends(Some(end.0))?,
         };
         let shown_until = shown_until.max(self.complete_audio().unwrap_or_default());
-        self.compare_last_part();
         let end = end.min(self.latest());
         self.divide(end, shown_until);
         let draft = std::mem::take(&mut self.draft);
@@ -544,7 +502,6 @@ impl Open {
             .map(|(_, newest)| newest)
             .filter(|it| *it > end + OUTLASTS_MS);
         let end = outlasting.unwrap_or(end);
-        self.revise_if(end != last + usual);
         Some((self.position(lead, end).unwrap_or(self.began), end))
     }
 }

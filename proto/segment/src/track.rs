@@ -38,7 +38,6 @@ pub(crate) struct Track {
     /// The length of audio frames.
     frame: FrameLength,
     presentation: Presentation,
-    is_revised: bool,
 }
 
 /// Whether HLS and MP4 can carry a codec.
@@ -135,23 +134,13 @@ impl Track {
         configs.sort_by_key(|config| config.slot);
         let configured = configs.into_iter().find_map(|config| {
             let data = flv::first_content(kind, &config.payload)?.data;
-            let mut track = describe(config.codec, &data)?;
-            track.is_revised |= flv::content(kind, &config.payload).is_none();
-            Some(track)
+            describe(config.codec, &data)
         });
-        let mut track = configured.or_else(|| Some(describe(codec?, &[])?.revised()))?;
+        let mut track = configured.or_else(|| describe(codec?, &[]))?;
         if kind == Kind::Video {
             track.set_presentation(Presentation::in_force(in_force));
-        } else if track.codec == "ac-3" {
-            // Release 0.2.0 described AC-3 only if a segment began with audio.
-            track.is_revised |= in_force.iter().any(|it| it.kind == Kind::Video);
         }
         Some(track)
-    }
-
-    /// Whether release 0.2.0 left this track out of its segments, or described it with other bytes.
-    pub(crate) const fn is_revised(&self) -> bool {
-        self.is_revised
     }
 
     pub(crate) fn is_mp3(&self) -> bool {
@@ -176,13 +165,7 @@ impl Track {
         Some(sample.split_at(len??))
     }
 
-    const fn revised(mut self) -> Self {
-        self.is_revised = true;
-        self
-    }
-
     fn set_presentation(&mut self, presentation: Presentation) {
-        self.is_revised |= presentation != Presentation::default();
         self.presentation = presentation;
         if let Some(boxes) = video::extensions(&mut self.entry) {
             boxes.extend(presentation.pasp());

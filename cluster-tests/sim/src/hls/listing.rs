@@ -62,12 +62,12 @@ mod tests {
     #[test]
     fn only_the_oldest_segments_and_the_parts_of_finished_ones_may_leave() {
         let part = "#EXT-X-PART:DURATION=0.5,URI=\"1-7.0.m4s\"";
-        let first = format!("1-5.m4s\nr1-6.m4s\n{part}");
+        let first = format!("1-5.m4s\nv1-6.ts\n{part}");
         for (next, is_allowed) in [
-            (format!("r1-6.m4s\n{part}"), true),
-            ("r1-6.m4s\n1-7.m4s".to_owned(), true),
+            (format!("v1-6.ts\n{part}"), true),
+            ("v1-6.ts\n1-7.m4s".to_owned(), true),
             ("2-3.m4s".to_owned(), true),
-            ("1-5.m4s\nr1-6.m4s".to_owned(), false),
+            ("1-5.m4s\nv1-6.ts".to_owned(), false),
             (format!("1-5.m4s\n{part}"), false),
             (format!("1-5.m4s\n1-6-99.m4s\n{part}"), false),
         ] {

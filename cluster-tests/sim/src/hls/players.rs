@@ -15,13 +15,12 @@ const REPEATED: usize = 3;
 /// The longest time between two segment boundaries without faults.
 const BOUNDARIES_APART: Duration = Duration::from_millis(2_500);
 
-/// The content of each name without its mark, and the edge that served it first.
+/// The content of each name, and the edge that served it first.
 #[derive(Default)]
 pub(super) struct Downloads(BTreeMap<String, (Vec<u8>, usize)>);
 
 impl Downloads {
     fn add(&mut self, edge: usize, name: &str, content: Vec<u8>) -> Outcome {
-        let name = name.trim_start_matches('r');
         match self.0.get(name) {
             Some((known, first)) if *known != content => Err(format!(
                 "{name} has two contents: {} bytes at e{first}, then {} bytes at e{edge}",
@@ -96,10 +95,7 @@ impl World {
             let of =
                 |edge: usize| playlist(&self.edges[edge].packager(), request).unwrap_or_default();
             let first = of(0);
-            if !first
-                .lines()
-                .any(|line| line.trim_start_matches('r') == newest)
-            {
+            if !first.lines().any(|line| line == newest) {
                 return Err(format!("the playlist of e0 lacks {newest}:\n{first}"));
             }
             if let Some(edge) = (1..self.edges.len()).find(|edge| of(*edge) != first) {

@@ -16,7 +16,7 @@ fn segment_after(edge: SocketAddr, before: u64) -> (u64, u64) {
     until_some("a segment of the publish is listed", PLAYER, || {
         reloads.tick();
         let (_, list) = http::get(edge, "/live/a/live.m3u8").unwrap();
-        let name = list.lines().next_back()?.trim_start_matches('r');
+        let name = list.lines().next_back()?;
         let mut numbers = name.split(['-', '.']);
         let (epoch, number) = (numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?);
         (epoch > before).then_some((epoch, number))

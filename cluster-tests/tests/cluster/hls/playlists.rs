@@ -227,7 +227,7 @@ fn codecs_of(playlist: &str) -> usize {
 /// The publish of the last segment of a playlist.
 fn newest_epoch(playlist: &str) -> Option<u64> {
     let name = playlist.lines().rfind(|line| !line.starts_with('#'))?;
-    name.trim_start_matches('r').split_once('-')?.0.parse().ok()
+    name.split_once('-')?.0.parse().ok()
 }
 
 /// Discontinuities in a playlist, and before it.

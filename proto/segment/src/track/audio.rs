@@ -45,17 +45,13 @@ impl Track {
         match &codec.0 {
             b"mp4a" => aac(config).or_else(|| {
                 let header = Adts::read(config).or_else(|| Adts::read(first))?;
-                aac(&header.config).map(Self::revised)
+                aac(&header.config)
             }),
-            b".mp3" => mp3(first).map(Self::revised),
+            b".mp3" => mp3(first),
             b"Opus" if config.starts_with(OPUS_HEAD) => opus(config),
-            b"Opus" => opus(OPUS_STEREO).map(Self::revised),
+            b"Opus" => opus(OPUS_STEREO),
             b"fLaC" => flac(config),
-            b"ac-3" | b"ec-3" => {
-                let track = dolby(first)?;
-                let is_known = (&codec.0, track.codec.as_str()) == (b"ac-3", "ac-3");
-                Some(if is_known { track } else { track.revised() })
-            }
+            b"ac-3" | b"ec-3" => dolby(first),
             _ => None,
         }
     }
@@ -74,7 +70,6 @@ fn track(entry: SampleEntry, rate: u32, frame: FrameLength) -> Option<Track> {
         size: None,
         frame,
         presentation: Presentation::default(),
-        is_revised: false,
     })
 }
 
@@ -131,9 +126,7 @@ fn aac(config: &[u8]) -> Option<Track> {
     const MPEG_4: u8 = DecoderConfigDescriptor::OBJECT_TYPE_INDICATION_AUDIO_ISO_IEC_14496_3;
     let format = aac::Format::read(config)?;
     let entry = mp4a(audible(format.channels, format.rate), MPEG_4, Some(config));
-    let mut track = track(entry, format.rate, FrameLength::Aac(format.samples))?;
-    track.is_revised = format.samples != 1024;
-    Some(track)
+    track(entry, format.rate, FrameLength::Aac(format.samples))
 }
 
 /// Chromium plays MP3 in an MP4 file, but its Media Source Extensions refuse it, whatever the codec string is.
@@ -176,7 +169,7 @@ fn opus(config: &[u8]) -> Option<Track> {
         let rate = OPUS_RATE.to_be_bytes();
         let dops = [&[0, channels, b, a], &rate[..], &[h, g, family], mapping].concat();
         let entry = raw_entry(b"Opus", &audio, (b"dOps", dops))?;
-        return track(entry, OPUS_RATE, FrameLength::Opus).map(Track::revised);
+        return track(entry, OPUS_RATE, FrameLength::Opus);
     }
     let entry = OpusBox {
         audio,
@@ -233,17 +226,12 @@ fn flac(config: &[u8]) -> Option<Track> {
     let mut audio = audible(u16::try_from(channels).ok()?, rate);
     // Chromium refuses an entry that contradicts STREAMINFO.
     audio.samplesize = u16::try_from((bits >> 4 & 0x1f) + 1).ok()?;
-    let is_revised = audio.samplesize != AudioSampleEntryFields::DEFAULT_SAMPLESIZE;
     let entry = FlacBox {
         audio,
         dfla_box: dfla,
         unknown_boxes: Vec::new(),
     };
-    let track = track(SampleEntry::Flac(entry), rate, FrameLength::Samples(block))?;
-    Some(Track {
-        is_revised,
-        ..track
-    })
+    track(SampleEntry::Flac(entry), rate, FrameLength::Samples(block))
 }
 
 #[cfg(test)]
@@ -260,7 +248,6 @@ mod tests {
         for config in [&info[..], &block, &[b"fLaC", &block[..]].concat()] {
             let track = flac(config).unwrap();
             assert_eq!((track.timescale.get(), track.length(&[])), (48_000, 4608));
-            assert!(!track.is_revised());
         }
         assert!(flac(&info[1..]).is_none());
     }

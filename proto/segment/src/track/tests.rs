@@ -54,7 +54,7 @@ fn parameter_sets_are_found_wherever_encoders_put_them() {
     let units = [SPS, PPS, CAPTIONS, SLICE];
     let key = frame(Kind::Video, &[KEY, &lengths(&units)]);
     let usual = described(&[frame(Kind::Video, &[CONFIG, &record()])], &key);
-    assert_eq!((usual.size, usual.is_revised()), (Some((160, 120)), false));
+    assert_eq!(usual.size, Some((160, 120)));
     let annex_b = start_codes(b"\0\0\0\x01", &units);
     let bare = frame(Kind::Video, &[KEY, &lengths(&[SLICE])]);
     let bundle = [b"\x96\x10avc1\0\0\0\x27", &record()[..], b"\x01\0\0\x01x"];
@@ -69,7 +69,6 @@ fn parameter_sets_are_found_wherever_encoders_put_them() {
         let track = described(config.as_slice(), &first);
         let bytes = |track: &Track| track.entry.encode_to_vec().unwrap();
         assert_eq!(bytes(&track), bytes(&usual), "{config:?} {first:?}");
-        assert!(track.is_revised());
         if first != bare {
             assert_eq!(data(&first), lengths(&units));
             assert_eq!(fingerprint(&first, false), fingerprint(&key, false));
@@ -137,7 +136,6 @@ fn mp3_is_described_by_any_of_its_frames() {
         let first = frame(Kind::Audio, &[b"\x2f", &one]);
         let track = described(&[], &first);
         assert_eq!((track.timescale.get(), &*track.codec), (rate, "mp4a.40.34"));
-        assert!(track.is_revised());
         for (parts, frames) in [
             (&[b"\xe2", &other[..]][..], 1),
             (&[b"\x91.mp3", &other], 1),
@@ -156,12 +154,11 @@ fn mp3_is_described_by_any_of_its_frames() {
 fn adts_headers_are_removed_and_stand_for_the_configuration() {
     let raw = frame(Kind::Audio, &[b"\xaf\x01raw"]);
     let usual = described(&[frame(Kind::Audio, &[b"\xaf\0\x12\x10"])], &raw);
-    assert!(!usual.is_revised());
     let plain = b"\xff\xf1\x50\x80\x01\x5f\xfcraw";
     for adts in [&plain[..], b"\xff\xf0\x50\x80\x01\x9f\xfcccraw"] {
         let wrapped = frame(Kind::Audio, &[b"\xaf\x01", adts]);
         assert_eq!(data(&wrapped), "raw");
-        assert_eq!(described(&[], &wrapped), usual.clone().revised());
+        assert_eq!(described(&[], &wrapped), usual);
     }
     let two = frame(Kind::Audio, &[b"\xaf\x01", plain, plain]);
     assert_eq!(usual.length(&data(&two)), 2048);
@@ -176,8 +173,7 @@ fn ac3_keeps_the_entry_of_release_0_2_0() {
     let entry = b"\0\0\0\x2fac-3\0\0\0\0\0\0\0\x01\0\0\0\0\0\0\0\0\0\x06\0\x10\0\0\0\0\xbb\x80\0\0\0\0\0\x0bdac3\x10\x3d\x40";
     assert_eq!(track.entry.encode_to_vec().unwrap(), entry);
     assert_eq!(track.length(&data(&first)), 2 * 1536);
-    assert!(!track.is_revised());
-    assert_eq!(described(&[], &first), track.revised());
+    assert_eq!(described(&[], &first), track);
 }
 
 #[test]
@@ -247,7 +243,7 @@ proptest! {
     ) {
         let first = frame(kind, &[head, &rest]);
         if let Some(track) = Track::of(&[], (kind, 0), Some(&first)) {
-            prop_assert!(track.entry.encode_to_vec().is_ok() && track.is_revised());
+            prop_assert!(track.entry.encode_to_vec().is_ok());
             prop_assert!(fingerprint(&first, false).is_some());
             prop_assert!(kind == Kind::Video || first.codec.0 == *b"Opus" || track.length(&rest) > 0);
         }

@@ -29,14 +29,13 @@ impl Track {
             b"vp09" => vp09(config, key),
             _ => return None,
         };
-        let mut is_revised = configured.is_none();
         let syntax = Syntax::of(codec);
         // Start codes become lengths of four bytes, whatever the configuration says.
         let length_size = configured.as_mut().and_then(|(it, _)| length_size(it));
         if let Some(size) = length_size.filter(|size| size.get() != 3)
             && syntax.is_some_and(|syntax| syntax.annex_b(key).is_some())
         {
-            (*size, is_revised) = (Uint::new(3), true);
+            *size = Uint::new(3);
         }
         let (entry, size) = configured.or_else(|| match (&codec.0, syntax) {
             (_, Some(syntax)) => {
@@ -54,7 +53,6 @@ impl Track {
             size: Some(size),
             frame: FrameLength::Samples(0),
             presentation: Presentation::default(),
-            is_revised,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! Playlists spell names as release 0.3.0 does, and requests may also have the plain spelling.
+//! Playlists have plain names, and requests may also have the spellings that release 0.4.0 lists.
 
 use bytes::Bytes;
 use model::{Class, Frame, Position};
@@ -24,14 +24,14 @@ fn last_segment(packager: &Packager) -> String {
 #[test]
 fn a_file_is_served_with_and_without_the_mark() {
     let sent = publish(&mut Cutter::default(), 1, 210, 50);
-    // Parts are divided in a pause, which release 0.2.0 did not do.
+    // Parts are divided in a pause, and release 0.4.0 marks such a segment.
     let is_kept =
         |frame: &Frame| frame.class != Class::Delta || !(6_500..7_500).contains(&frame.time.0);
     let kept = sent.iter().map(|(_, frame)| frame).filter(|it| is_kept(it));
     let paused: Vec<_> = sent.iter().map(|(at, _)| *at).zip(kept.cloned()).collect();
-    for (sent, listed) in [(&sent, "1-1766000003.m4s"), (&paused, "r1-1766000003.m4s")] {
+    for sent in [&sent, &paused] {
         let packager = reader(sent, 0);
-        assert_eq!(last_segment(&packager), listed);
+        assert_eq!(last_segment(&packager), "1-1766000003.m4s");
         for plain in ["1-1766000003.m4s", "1-1766000003.2.m4s"] {
             let marked = content(&packager, &format!("r{plain}")).unwrap();
             assert_eq!(content(&packager, plain), Some(marked));
@@ -57,8 +57,11 @@ fn the_name_of_a_truncated_segment_may_count_frames_that_added_nothing() {
     packager.push(Position { seq, ..at }, &end_of_sequence);
     packager.end();
     let name = |last: u64| format!("1-1766000002-{last}.m4s");
-    assert_eq!(last_segment(&packager), name(seq));
-    let listed = content(&packager, &name(seq)).unwrap();
-    let others = [seq - 2, seq - 1, seq + 1].map(|last| content(&packager, &name(last)));
+    assert_eq!(last_segment(&packager), name(seq - 1));
+    let listed = content(&packager, &name(seq - 1)).unwrap();
+    // Release 0.4.0 lists the number of the end of the sequence.
+    let marked = content(&packager, &format!("r{}", name(seq)));
+    assert_eq!(marked.as_ref(), Some(&listed));
+    let others = [seq - 2, seq, seq + 1].map(|last| content(&packager, &name(last)));
     assert_eq!(others, [None, Some(listed), None]);
 }
