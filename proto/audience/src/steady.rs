@@ -3,9 +3,13 @@
 //! The downloads of one segment of one variant add up to at most the audience. The sum over several variants does not: FFmpeg probes
 //! the first segments of every variant, and a player that switches downloads a segment again. Neither does the sum over edges that
 //! have counted different segments. Such a sum counts only once it has lasted for some segments.
+//!
+//! The same holds for the peak of a rendition, even while the sum is right: the edges count each variant at its own pace, so the
+//! probes of a rendition may be counted at a moment when their players are missing from the count of the source.
 
 use std::collections::BTreeMap;
 
+use crate::SOURCE;
 use crate::broadcast::Summary;
 use crate::observation::{Viewers, total};
 
@@ -26,7 +30,10 @@ struct Count {
     at_ms: u64,
     /// The segment of the report that lags most.
     number: u64,
-    reports: Vec<Viewers>,
+    /// Thousandths of HLS viewers.
+    by_quality: BTreeMap<String, u64>,
+    /// Only in a new leader's first entry: the previous leader's count of all protocols, in thousandths.
+    inherited: u64,
 }
 
 impl Count {
@@ -35,47 +42,76 @@ impl Count {
         Self {
             at_ms,
             number: segments.map(|it| it.number).min().unwrap_or(0),
-            reports: reports.to_vec(),
+            by_quality: sum_by_quality(reports),
+            inherited: 0,
         }
+    }
+
+    /// Thousandths of HLS viewers. `others` are those of other protocols now: an edge may have missed a new leader's first count.
+    fn total(&self, others: u64) -> u64 {
+        let each = self.by_quality.values().copied();
+        each.fold(self.inherited.saturating_sub(others), u64::saturating_add)
     }
 }
 
 impl Steady {
-    /// Starts with a stream's first HLS reports, capped by the viewer count and the peak of each quality that the previous leader
-    /// has `stored`. `others`, the viewers of other protocols, count against those caps.
-    pub(crate) fn new(
-        reports: &[Viewers],
-        stored: Option<&Summary>,
-        others: &[Viewers],
-        now_ms: u64,
-    ) -> Self {
-        let mut count = Count::new(reports, now_ms);
-        let (hls_sums, other_sums) = (sum_by_quality(reports), sum_by_quality(others));
-        for report in &mut count.reports {
-            let [all, taken] = [&hls_sums, &other_sums]
-                .map(|sums| sums.get(report.quality.as_str()).copied().unwrap_or(0));
-            let peak = stored.map_or(0, |it| it.peak_of(&report.quality));
-            scale_down(
-                report,
-                all,
-                peak.saturating_mul(1_000).saturating_sub(taken),
-            );
-        }
-        let all = total(&count.reports);
-        let most = stored.map_or(0, |it| it.viewers.saturating_sub(total(others)));
-        for report in &mut count.reports {
-            scale_down(report, all, most);
-        }
-        count.reports.retain(|it| it.thousandths > 0);
-        Self(vec![count])
+    /// Starts before a stream's first HLS reports, with the viewer count that the previous leader has `stored`, or with nobody.
+    pub(crate) fn new(reports: &[Viewers], stored: Option<&Summary>, now_ms: u64) -> Self {
+        Self(vec![Count {
+            by_quality: BTreeMap::new(),
+            inherited: stored.map_or(0, |it| it.viewers),
+            ..Count::new(reports, now_ms)
+        }])
     }
 
-    /// Takes the reports about HLS viewers, and returns those that count.
-    pub(crate) fn filter(&mut self, reports: Vec<Viewers>, now_ms: u64) -> Vec<Viewers> {
+    /// Takes the reports about HLS viewers, and returns the viewers that count, with one entry for each quality.
+    ///
+    /// Their sum is at most the lowest recent sum. Viewers who have not lasted at their quality count only as far as they and the
+    /// `others`, the viewers of other protocols, stay within that quality's peak in the `broadcast`.
+    pub(crate) fn filter(
+        &mut self,
+        reports: &[Viewers],
+        others: &[Viewers],
+        broadcast: Option<&Summary>,
+        now_ms: u64,
+    ) -> Vec<Viewers> {
+        let now = self.note(reports, now_ms);
+        let (other_sums, other_total) = (sum_by_quality(others), total(others));
+        // For each quality, the viewers who have lasted, and how many more may count.
+        let bounds = |(quality, reported): (&String, &u64)| {
+            let of = |sums: &BTreeMap<String, u64>| sums.get(quality).copied().unwrap_or(0);
+            let recent = self.0.iter().map(|it| of(&it.by_quality));
+            let lasted = recent.fold(*reported, u64::min);
+            let peak = broadcast.map_or(0, |it| it.peak_of(quality));
+            let most = peak.saturating_mul(1_000).saturating_sub(of(&other_sums));
+            (lasted, most.min(*reported).saturating_sub(lasted))
+        };
+        let bounds: Vec<_> = now.iter().map(bounds).collect();
+        let lowest = self.0.iter().map(|it| it.total(other_total)).min();
+        let (mut unplaced, mut all_room) = (lowest.unwrap_or(0), 0_u64);
+        for (lasted, room) in &bounds {
+            unplaced = unplaced.saturating_sub(*lasted);
+            all_room = all_room.saturating_add(*room);
+        }
+        let counted = now
+            .keys()
+            .zip(bounds)
+            .filter_map(|(quality, (lasted, room))| {
+                let placed = room.saturating_mul(unplaced.min(all_room)) / all_room.max(1);
+                Some(Viewers {
+                    thousandths: lasted + placed,
+                    ..reports.iter().find(|it| it.quality == *quality)?.clone()
+                })
+            });
+        counted.filter(|it| it.thousandths > 0).collect()
+    }
+
+    /// Adds a count, drops those that have passed, and returns the new count's sums by quality.
+    fn note(&mut self, reports: &[Viewers], now_ms: u64) -> BTreeMap<String, u64> {
         let segments = reports.iter().filter_map(|it| it.segment);
         let longest_ms = segments.map(|it| it.duration_ms).max().unwrap_or(0);
         let window_ms = SEGMENTS.saturating_mul(longest_ms).max(WINDOW_MIN_MS);
-        let now = Count::new(&reports, now_ms);
+        let now = Count::new(reports, now_ms);
         // A late transcoder or late players slow the count of a variant, so its segments must have passed, too.
         self.0.retain(|it| {
             let age_ms = it.at_ms.abs_diff(now_ms);
@@ -84,29 +120,23 @@ impl Steady {
         });
         let number = |it: &Viewers| it.segment.map(|segment| segment.number);
         let is_exact = reports
-            .windows(2)
-            .all(|it| it[0].quality == it[1].quality && number(&it[0]) == number(&it[1]));
+            .iter()
+            .all(|it| it.quality == SOURCE && number(it) == Some(now.number));
         if is_exact {
             self.0.clear();
         }
+        let sums = now.by_quality.clone();
         self.0.push(now);
-        let newest_first = self.0.iter().rev().map(|it| &it.reports);
-        let lowest = newest_first.min_by_key(|it| total(it));
-        lowest.cloned().unwrap_or(reports)
+        sums
     }
 }
 
 /// Sums the reports of each quality, in thousandths of a viewer.
-fn sum_by_quality(reports: &[Viewers]) -> BTreeMap<&str, u64> {
+fn sum_by_quality(reports: &[Viewers]) -> BTreeMap<String, u64> {
     let mut sums = BTreeMap::new();
     for report in reports {
-        let sum = sums.entry(report.quality.as_str()).or_default();
+        let sum = sums.entry(report.quality.clone()).or_default();
         *sum = report.thousandths.saturating_add(*sum);
     }
     sums
-}
-
-/// Scales one of several reports that add up to `all`, so that they add up to at most `most`.
-fn scale_down(report: &mut Viewers, all: u64, most: u64) {
-    report.thousandths = report.thousandths.saturating_mul(most.min(all)) / all.max(1);
 }

@@ -191,21 +191,22 @@ impl Tracker {
             viewers.retain(|it| it.thousandths > 0);
             let hls: Vec<_> = viewers.extract_if(.., |it| it.segment.is_some()).collect();
             if !hls.is_empty() {
+                let broadcast = self.on_air(stream);
+                // At the first observation, the broadcast is as the previous leader has stored it.
+                let stored = broadcast.filter(|_| self.observed_ms.is_none());
                 let mut steady = before
                     .remove(stream)
-                    .unwrap_or_else(|| Steady::new(&hls, self.inherited(stream), viewers, now_ms));
-                viewers.extend(steady.filter(hls, now_ms));
+                    .unwrap_or_else(|| Steady::new(&hls, stored, now_ms));
+                let counted = steady.filter(&hls, viewers, broadcast, now_ms);
+                viewers.extend(counted);
                 self.steady.insert(stream.clone(), steady);
             }
         }
     }
 
-    /// At the first observation: what the previous leader has stored for a stream on air.
-    fn inherited(&self, stream: &str) -> Option<&Summary> {
-        let key = self
-            .current
-            .get(stream)
-            .filter(|_| self.observed_ms.is_none());
+    /// The stream's broadcast, unless that has ended.
+    fn on_air(&self, stream: &str) -> Option<&Summary> {
+        let key = self.current.get(stream);
         let summary = key.and_then(|key| Some(&self.tracked.get(key)?.broadcast.summary));
         summary.filter(|it| it.is_live)
     }

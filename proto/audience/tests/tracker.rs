@@ -141,7 +141,11 @@ fn a_broadcast_has_its_peak_and_its_time_watched_by_protocol_and_quality() {
     let mut cluster = Cluster::new();
     cluster.publish("live/a", 1, Vec::new());
     cluster.run(10);
-    let at_two_edges = [rtmp(2), rtmp(1), vec![viewers("hls", "360p", 4)]].concat();
+    let at_two_edges = vec![
+        viewers("rtmp", "360p", 2),
+        viewers("rtmp", "360p", 1),
+        viewers("hls", "source", 4),
+    ];
     cluster.publish("live/a", 1, at_two_edges);
     let joined = cluster.now_ms / 1_000 + 2;
     cluster.run(100);
@@ -153,7 +157,7 @@ fn a_broadcast_has_its_peak_and_its_time_watched_by_protocol_and_quality() {
     assert_eq!((summary.peak, summary.peak_at), (7, joined));
     assert_eq!((summary.watched_ms, summary.seconds()), (950_000, 158));
     let shares = ["rtmp", "hls", "flv", "source", "360p"].map(|it| share(&summary, it));
-    assert_eq!(shares, [(3, 300), (4, 400), (5, 250), (3, 300), (5, 650)]);
+    assert_eq!(shares, [(3, 300), (4, 400), (5, 250), (4, 400), (5, 550)]);
     assert!(!summary.is_live);
     let samples: Vec<_> = cluster.stored()[0].samples().collect();
     assert_eq!(samples.len(), 32);
@@ -311,6 +315,60 @@ fn a_new_leader_does_not_move_viewers_to_a_quality_that_they_only_probe() {
     let peaks: Vec<_> = qualities.map(|it| (it.name.as_str(), it.peak)).collect();
     assert_eq!(peaks, [("low", 2), ("source", 3)]);
     assert!(summary.average() > 4.9, "{summary:?}");
+}
+
+/// The edges count each variant at its own pace, and players that stall are missing from the source's count meanwhile.
+#[test]
+fn probes_do_not_raise_the_peak_of_a_quality_while_the_count_of_the_source_dips() {
+    let hls = |quality, thousandths| Viewers {
+        thousandths,
+        ..viewers("hls", quality, 0)
+    };
+    // Without players before the dip, the probes are the first count.
+    for (before, dip) in [(3_000, 1_500), (3_000, 0), (0, 0)] {
+        let mut cluster = Cluster::new();
+        for (source, low, seconds) in [(before, 0, 4), (dip, 1_500, 4), (3_000, 0, 20)] {
+            let others = viewers("rtmp", "low", 2);
+            let reports = vec![others, hls("source", source), hls("low", low)];
+            cluster.publish("live/a", 1, reports);
+            cluster.run(seconds);
+        }
+        let summary = cluster.only();
+        let peaks = ["hls", "source", "low"].map(|it| share(&summary, it).0);
+        assert_eq!((summary.peak, peaks), (5, [3, 3, 2]), "{before}, {dip}");
+    }
+}
+
+#[test]
+fn probes_do_not_take_the_place_of_viewers_whose_edge_misses_a_new_leaders_first_count() {
+    let mut cluster = Cluster::new();
+    let (playing, other_edge) = (viewers("hls", "source", 2), viewers("rtmp", "low", 2));
+    cluster.publish("live/a", 1, vec![playing.clone(), other_edge.clone()]);
+    cluster.run(4);
+    cluster.elect(1_000);
+    let probing = vec![playing, viewers("hls", "low", 2)];
+    cluster.publish("live/a", 1, probing.clone());
+    cluster.run(2);
+    cluster.publish("live/a", 1, [probing, vec![other_edge]].concat());
+    cluster.run(6);
+    cluster.go_off_air(4);
+    let summary = cluster.only();
+    assert_eq!((summary.peak, share(&summary, "low").0), (4, 2));
+}
+
+#[test]
+fn viewers_of_a_rendition_count_after_six_segments_and_keep_counting_when_they_switch_back() {
+    let mut cluster = Cluster::new();
+    cluster.publish("live/a", 1, vec![viewers("hls", "low", 4)]);
+    cluster.run(14 + 20);
+    cluster.publish("live/a", 1, vec![viewers("hls", "source", 4)]);
+    cluster.run(20);
+    cluster.publish("live/a", 1, vec![viewers("hls", "low", 4)]);
+    cluster.run(20);
+    cluster.go_off_air(4);
+    let summary = cluster.only();
+    let shares = ["low", "source"].map(|it| share(&summary, it));
+    assert_eq!(shares, [(4, 160), (4, 80)]);
 }
 
 #[test]
