@@ -249,6 +249,9 @@ pub fn decode_recording(ffmpeg: Ffmpeg, url: &str) -> Decoded {
 
 #[track_caller]
 fn decode_with(mut command: Command, ffmpeg: Ffmpeg, url: &str, seconds: u32) -> Decoded {
+    // By default FFmpeg drops the frames that exceed the frame rate that it has guessed from the first 40. The guess is 24.83
+    // instead of 25 if a repeated fixture begins again among those, because the timestamps step by 46 ms there.
+    command.args(["-enc_time_base:v", "1/1000"]);
     command.args(["-t", &seconds.to_string(), "-f", "framecrc", "-"]);
     let name = format!("{ffmpeg:?} ffmpeg playing {url}");
     let finished = Process::spawn(&name, &command).wait(PLAYER).well(&name);

@@ -4,11 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::fixture::{Fixture, cached};
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
 use selvage_cluster_tests::lab::process::PLANTED;
-use selvage_cluster_tests::lab::{PLAYER, SOON, http, ports, tier, until, until_ok};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, tier, until, until_ok};
 use serde_json::Value;
 
 use super::stage::{Site, encoder, index, worker};
@@ -85,6 +85,24 @@ fn mediamtx_has_one_connection_and_all_frames_while_an_origin_is_killed_and_the_
         [server.publishes("live/plain"), server.publishes("live/tls")],
         [1, 1]
     );
+}
+
+/// The players of a destination join at any key frame. From this one, FFmpeg guesses a frame rate that is too low.
+#[test]
+fn a_player_that_joins_at_the_last_key_frame_of_the_repeated_fixture_shows_all_frames() {
+    let joined = cached("h264-from-9s.flv", |path| {
+        let mut command = Ffmpeg::Legacy.command();
+        command.args(["-v", "error", "-nostdin", "-y", "-i"]);
+        command.arg(Fixture::H264.lasting(20));
+        command.args("-ss 8.9 -c copy -f flv -flvflags no_duration_filesize".split(' '));
+        command.arg(path);
+        Process::spawn("ffmpeg", &command)
+            .wait(PLAYER)
+            .well("ffmpeg");
+    });
+    let played = peer::decode_file(Ffmpeg::Legacy, &joined);
+    played.shows(&peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()));
+    assert_eq!(played.video.len(), 275);
 }
 
 /// Passes one connection on until the publish has begun, and then reads no more.
@@ -292,7 +310,7 @@ fn lose_three_workers() -> [Duration; 3] {
     // The last edge stays, and new jobs go to the first of equal workers.
     let _publisher = peer::publish(Fixture::H264, &site.cluster.url(3, "live", "a"));
     let mut count = 1;
-    let mut lose = |how: fn(&mut selvage_cluster_tests::lab::Process)| {
+    let mut lose = |how: fn(&mut Process)| {
         until("the destination has the publish", SOON, || {
             server.publishes("live/b") == count
         });
