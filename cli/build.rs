@@ -1,34 +1,16 @@
-//! Chooses the linker's options for the program. See "Code layout" in docs/development.md.
+//! Packs the relocations of a release build, which saves 2 MB of the file and of each process. That needs glibc 2.36.
 
 use std::path::PathBuf;
 use std::process::Command;
 use std::{env, fs, io};
 
+const OPTION: &str = "-Wl,-z,pack-relative-relocs";
+
 fn main() -> io::Result<()> {
     println!("cargo::rerun-if-changed=build.rs");
-    if variable("CARGO_CFG_TARGET_OS") != "linux" {
-        return Ok(());
-    }
-    // `relro-level=partial` in .cargo/config.toml would leave the table of imported functions writable.
-    println!("cargo::rustc-link-arg-bins=-Wl,-z,now");
-    if variable("PROFILE") != "release" {
-        return Ok(());
-    }
-    println!("cargo::rerun-if-changed=layout");
-    let layout = format!("{}/layout", variable("CARGO_MANIFEST_DIR"));
-    for option in [
-        // The linker script needs lld or GNU ld.
-        &format!("-T{layout}/groups.ld"),
-        // Only lld reads an order file.
-        &format!("-Wl,--symbol-ordering-file={layout}/order.txt,--no-warn-symbol-ordering"),
-        // Packed relocations save 2 MB of the file and of each process, and need glibc 2.36.
-        "-Wl,-z,pack-relative-relocs",
-    ] {
-        if is_supported(option)? {
-            println!("cargo::rustc-link-arg-bins={option}");
-        } else {
-            println!("cargo::warning=linking without the optimization {option}");
-        }
+    let is_wanted = variable("CARGO_CFG_TARGET_OS") == "linux" && variable("PROFILE") == "release";
+    if is_wanted && is_supported(OPTION)? {
+        println!("cargo::rustc-link-arg-bins={OPTION}");
     }
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! The linker's options of cli/build.rs.
+//! How the program is linked.
 
 use std::process::Command;
 
