@@ -13,10 +13,10 @@ use model::url::encode;
 use node::admin::bodies;
 use serde_json::{Value, json};
 
-use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
 use crate::remote::warn;
+use cli_exit::{self as exit, Failure};
 
 /// List, deploy and reload applications with scripts, and read what they say.
 #[derive(Clone, Debug, clap::Subcommand)]

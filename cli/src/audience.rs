@@ -9,10 +9,10 @@ use model::url;
 use serde_json::Value;
 
 use crate::columns::{table, text};
-use crate::exit::{self, Failure};
 use crate::inspect::cells;
 use crate::json::items;
 use crate::operate::Admin;
+use cli_exit::{self as exit, Failure};
 
 /// How long the server may take for a CSV file.
 const CSV_TIMEOUT: Duration = Duration::from_secs(10);

@@ -25,9 +25,9 @@ use self::output::Output;
 use self::source::Source;
 use self::stored::{Bases, Stored};
 use crate::columns::text;
-use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
+use cli_exit::{self as exit, Failure};
 
 /// Write an archive of a running server or cluster: keys, objects, rules, applications and recordings.
 #[derive(Clone, Debug, clap::Args)]

@@ -8,9 +8,9 @@ use client::{MultiConnection, MultiEvent, MultiOptions, Need, ServerState, Targe
 use serde_json::json;
 use session::client::calls::UNDECIDED;
 
-use crate::exit::{self, Failure};
 use crate::json;
 use crate::remote::{Servers, seconds, split_urls, warn, warn_about};
+use cli_exit::{self as exit, Failure};
 
 /// Call a method of an application's script, and print its result as JSON.
 ///

@@ -12,9 +12,9 @@ use serde_json::{Value, json};
 
 use self::parts::{Destination, Link, One, Poster};
 use self::show::Site;
-use crate::exit::{self, Failure};
 use crate::jobs;
 use crate::operate::{Admin, seconds, time};
+use cli_exit::{self as exit, Failure};
 
 /// A change of a channel is several entries of the Raft log, and each entry waits for all edges.
 const TIMEOUT: Duration = Duration::from_secs(30);

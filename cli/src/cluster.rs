@@ -20,8 +20,8 @@ use node::process::chain;
 use serde_json::{Value, json};
 use tonic::transport::Channel;
 
-use crate::exit::{self, cause};
 use crate::operate::{Setting, optional, path_of};
+use cli_exit::{self as exit, cause};
 
 /// Show or change a cluster of origins.
 #[derive(Clone, Debug, clap::Subcommand)]

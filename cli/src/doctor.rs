@@ -7,10 +7,10 @@ use model::{MediaTime, url};
 use serde_json::Value;
 
 use crate::columns::text;
-use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
+use cli_exit::{self as exit, Failure};
 
 /// List what is wrong now, with causes and remedies.
 #[derive(Clone, Debug, clap::Args)]

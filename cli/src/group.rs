@@ -15,9 +15,9 @@ use client::{
 use tokio::time::timeout;
 
 pub(crate) use self::stream::GroupStream;
-use crate::exit::{self, Failure};
 use crate::peer;
 use crate::remote::seconds;
+use cli_exit::{self as exit, Failure};
 
 /// The commands for groups.
 #[derive(Clone, Debug, clap::Subcommand)]

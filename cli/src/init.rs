@@ -7,7 +7,7 @@ use node::certificate::write_private;
 use node::link::Address;
 use node::process::Failure;
 
-use crate::exit;
+use cli_exit as exit;
 
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]

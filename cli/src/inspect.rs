@@ -7,10 +7,10 @@ use model::url;
 use serde_json::Value;
 
 use crate::columns::{table, text};
-use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
+use cli_exit::{self as exit, Failure};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Flags {

@@ -8,10 +8,10 @@ use model::url;
 use serde_json::{Value, json};
 
 use crate::columns::{table, text};
-use crate::exit::{self, Failure};
 use crate::inspect::{Flags, cells};
 use crate::json::items;
 use crate::operate::Admin;
+use cli_exit::{self as exit, Failure};
 
 /// The commands of one kind of rule. `A` has the arguments of `add`.
 #[derive(Clone, Debug, clap::Subcommand)]

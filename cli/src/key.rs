@@ -9,8 +9,8 @@ use model::url::encode;
 use node::admin::bodies;
 use serde_json::{Value, json};
 
-use crate::exit::{self, Failure};
 use crate::operate::{Admin, seconds, time};
+use cli_exit::{self as exit, Failure};
 
 /// Issue and revoke keys for publishers and players, for all edges.
 #[derive(Clone, Debug, clap::Subcommand)]

@@ -1,17 +1,14 @@
 //! The `selvage` command.
 
-mod allocator;
 mod app;
 mod audience;
 mod backup;
-mod bench;
 mod call;
 mod channel;
 mod cluster;
 mod columns;
 mod dev;
 mod doctor;
-mod exit;
 mod group;
 mod help;
 mod init;
@@ -35,15 +32,12 @@ mod scale;
 mod serve;
 mod so;
 mod tags;
-mod tracer;
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
+use cli_exit as exit;
 use node::config::keys;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// A media server for RTMP, SRT, WebRTC, RTMFP and HLS: one process, or a cluster.
 #[derive(Parser)]
@@ -122,7 +116,7 @@ enum Command {
     So(so::Command),
     /// Measure performance.
     #[command(subcommand)]
-    Bench(bench::Command),
+    Bench(cli_bench::Command),
     #[command(hide = true)]
     Scale(scale::Flags),
     #[command(hide = true)]
@@ -141,7 +135,7 @@ fn main() -> ExitCode {
         Err(error) => return usage(&error),
     };
     if let Command::Serve(_) | Command::Origin(_) | Command::Edge(_) = arguments.command {
-        allocator::return_pages_if_small();
+        node_allocator::configure();
     }
     match arguments.command {
         Command::Serve(flags) => serve::main(&flags),
@@ -177,7 +171,7 @@ fn main() -> ExitCode {
         Command::Peer(command) => peer::main(&command),
         Command::Group(command) => group::main(&command),
         Command::So(command) => so::main(&command),
-        Command::Bench(command) => bench::main(&command),
+        Command::Bench(command) => cli_bench::main(&command),
         Command::Scale(flags) => scale::main(&flags),
         Command::FillSecret(flags) => scale::secret::main(&flags),
         Command::Completions(flags) => pages::completions(&flags, Arguments::command()),

@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 pub(crate) use self::admin::Admin;
 use self::admin::{HttpRequest, NODE_TIMEOUT};
 use crate::columns::text as plain;
-use crate::exit::{self, Failure};
 use crate::json::items;
+use cli_exit::{self as exit, Failure};
 
 /// Check the health of a node: exit code 0 if it is healthy, else 1 with the reason.
 #[derive(Clone, Debug, clap::Args)]

@@ -5,7 +5,7 @@ use std::process::ExitCode;
 
 use clap_complete::Shell;
 
-use crate::exit::{self, Failure};
+use cli_exit::{self as exit, Failure};
 
 /// Print the completion script of a shell.
 #[derive(Clone, Debug, clap::Args)]

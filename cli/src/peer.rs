@@ -13,12 +13,12 @@ use node::telemetry::{Kind, Phase};
 use rtmp::{Message, MessageKind, StreamId};
 use tokio::sync::mpsc;
 
-use crate::exit::{self, Failure};
 use crate::pace::Pace;
 use crate::remote::seconds;
 use crate::rounds::Rounds;
 use crate::tags::Tags;
-use crate::tracer;
+use cli_exit::tracer;
+use cli_exit::{self as exit, Failure};
 
 /// The commands between peers.
 #[derive(Clone, Debug, clap::Subcommand)]

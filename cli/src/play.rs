@@ -16,10 +16,10 @@ use tokio::time::timeout_at;
 
 use self::flv_file::{FlvFile, Written};
 use self::recording::{Placed, Recording};
-use crate::exit::{self, Failure};
 use crate::group::GroupStream;
 use crate::progress::{Progress, clock};
 use crate::remote::{Remote, name, seconds, tell_fallback};
+use cli_exit::{self as exit, Failure};
 
 /// Play a stream, or record it to an FLV file.
 #[derive(Clone, Debug, clap::Args)]

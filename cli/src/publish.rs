@@ -13,7 +13,6 @@ use model::Kind;
 use rtmp::MessageKind;
 
 use self::several::Several;
-use crate::exit::{self, Failure};
 use crate::group::GroupStream;
 use crate::metadata;
 use crate::pace::Pace;
@@ -21,6 +20,7 @@ use crate::progress::{Progress, clock};
 use crate::remote::{Remote, name, tell_fallback};
 use crate::rounds::Rounds;
 use crate::tags::Tags;
+use cli_exit::{self as exit, Failure};
 
 /// Publish an FLV file as a live stream.
 #[derive(Clone, Debug, clap::Args)]

@@ -13,9 +13,9 @@ use recording::sessions::{Clip, Title};
 use serde_json::{Value, json};
 
 use self::sessions::{Named, Only};
-use crate::exit::{self, Failure};
 use crate::operate::Admin;
 use crate::progress::clock;
+use cli_exit::{self as exit, Failure};
 
 /// Record streams; list, import, export and delete recordings; name and hide their sessions.
 #[derive(Clone, Debug, clap::Subcommand)]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use client::{Connection, Fallback, MultiOptions, Need, Options, Target, Trust};
 
-use crate::exit::{self, Failure};
-use crate::tracer;
+use cli_exit::tracer;
+use cli_exit::{self as exit, Failure};
 
 /// The server and how to connect to it.
 #[derive(Clone, Debug, clap::Args)]

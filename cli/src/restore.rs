@@ -17,7 +17,7 @@ use self::folders::Folders;
 use crate::backup::labelled;
 use crate::backup::stored::{self, Bases, Stored};
 use crate::columns::text;
-use crate::exit::{self, Failure};
+use cli_exit::{self as exit, Failure};
 
 /// Make the data folder of a server, or of the first origin of a new cluster, from a backup.
 #[derive(Clone, Debug, clap::Args)]

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 use self::api::{Api, MANAGER};
-use crate::exit::{self, Failure};
+use cli_exit::{self as exit, Failure};
 
 /// Set the number of edges in Kubernetes, from inside a pod.
 #[derive(Clone, Debug, clap::Args)]

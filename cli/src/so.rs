@@ -16,9 +16,9 @@ use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
 
 use self::object::{Object, sleep_until};
-use crate::exit::{self, Failure};
 use crate::json;
 use crate::remote::{Servers, seconds, split_urls, warn};
+use cli_exit::{self as exit, Failure};
 
 /// The commands for shared objects.
 #[derive(Clone, Debug, clap::Subcommand)]

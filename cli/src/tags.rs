@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use flv::file::{Damage, Gap, Piece, Repairer, Tag};
 use flv::{Error, Misbehaviour};
 
-use crate::exit::Failure;
+use cli_exit::Failure;
 
 /// Bytes per read.
 const CHUNK: usize = 64 * 1024;

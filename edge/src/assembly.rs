@@ -8,7 +8,7 @@ mod watching;
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use access::Verb;
@@ -23,6 +23,7 @@ use node::problems::{LastError, Problems};
 use node::reload::Followed;
 use node::resolve::{Addresses, Entry};
 use node::shutdown::Drain;
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -32,29 +33,29 @@ pub use self::flags::{Flags, main};
 use self::parts::Parts;
 use self::sockets::Sockets;
 use self::watching::Watched;
-use crate::access::{AccessError, Gate};
 use crate::admin::api::Backend;
 use crate::admin::status::Operators;
-use crate::cluster::apps::{self, Apps};
-use crate::cluster::cards::Cards;
-use crate::cluster::channels::{Channels, Dialling};
-use crate::cluster::leases;
-use crate::cluster::library::Library;
-use crate::cluster::{origins, streams};
-use crate::config::{Config, Exchange, PassphraseError, Unusable, load_exchanges};
-use crate::egress::segments::Lives;
-use crate::egress::{Readers, Recordings};
-use crate::http::{
-    self, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
+use edge_access::{AccessError, Gate};
+use edge_cluster::apps::{self, Apps};
+use edge_cluster::cards::Cards;
+use edge_cluster::channels::{Channels, Dialling};
+use edge_cluster::leases;
+use edge_cluster::library::Library;
+use edge_cluster::{origins, streams};
+use edge_config::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
+use edge_config::{Config, Exchange, PassphraseError, Unusable, load_exchanges};
+use edge_egress::segments::Lives;
+use edge_egress::{Readers, Recordings};
+use edge_http::{
+    self as http, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
 };
-use crate::jobs::Context;
-use crate::jobs::exchange::{self, Exchanges};
-use crate::jobs::reloading::{self, Configured};
-use crate::jobs::worker::{Running, Worker};
-use crate::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
-use crate::session::shard::ToShard;
-use crate::transport::accept::Acceptor;
-use crate::transport::tunnel::Tunnels;
+use edge_jobs::Context;
+use edge_jobs::exchange::{self, Exchanges};
+use edge_jobs::reloading::{self, Configured};
+use edge_jobs::worker::{Running, Worker};
+use edge_session::shard::ToShard;
+use edge_transport::accept::Acceptor;
+use edge_transport::tunnel::Tunnels;
 
 /// How long clients wait for the keys of operators and the names of applications when the edge starts.
 const KEYS_PATIENCE: Duration = Duration::from_secs(1);
@@ -224,7 +225,7 @@ impl Edge {
         let library = Library::new(dialling, addresses.clone(), &budget);
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
-        let tunnels = Tunnels::new();
+        let tunnels = Tunnels::default();
         let webrtc = sockets.udp.webrtc.map(|udp| {
             let tcp = [Some(sockets.rtmp.1), sockets.rtmps.as_ref().map(|it| it.1)];
             let ports = tcp.into_iter().flatten().map(|it| it.port()).collect();
@@ -488,10 +489,10 @@ impl Edge {
             gate: gate.clone(),
             exchanges: exchanges.clone(),
             failures,
-            permits: crate::jobs::Permits::new(self.budget.clone()),
-            cursors: crate::jobs::Cursors::default(),
+            permits: edge_jobs::Permits::new(self.budget.clone()),
+            cursors: edge_jobs::Cursors::default(),
             recordings,
-            clips: crate::jobs::Clips::default(),
+            clips: edge_jobs::Clips::default(),
         };
         let worker = Worker::new(name, configured.clone(), context, running.clone());
         let status = parts.status.clone().with_jobs(exchanges, running);
@@ -555,7 +556,7 @@ impl Edge {
         };
         let entrance = Mutex::new(acceptor(None, parts.seed.rotate_left(32)));
         tunnels.connect(move |entering| {
-            let mut acceptor = entrance.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut acceptor = entrance.lock();
             acceptor.accept_tunnel(entering)
         });
         listeners.spawn(node::task::boxed(acceptor(None, parts.seed).run(rtmp.0)));

@@ -7,9 +7,9 @@
 //!                   └──────────────────────────────────────────────────────┘      └─▶ other outputs
 //! ```
 //!
-//! Modules import only modules further down in this table:
+//! The first two rows are modules of this crate, and the others are crates in its folder. Each imports only those further down:
 //!
-//! | module | job |
+//! | part | job |
 //! |---|---|
 //! | `assembly` | the command line; binds listeners, and starts and ends all parts |
 //! | `admin` | status for operators, metrics and origins; keys and bans |
@@ -21,7 +21,7 @@
 //! | `transport` | listeners, TLS, PROXY headers, tunnels, the UDP port and RTMFP |
 //! | `access` | the gate, whose grants open streams, recordings and objects |
 //! | `cluster` | links to origins: streams, the replica of the log, applications, recordings, peers |
-//! | `observe`, `runtime`, `config`, `limits` | used by all |
+//! | `observe`, `runtime`, `config` | used by all |
 //!
 //! Each part defines its own events, and is given a `Mailbox` for them. It does not know who receives
 //! them.
@@ -29,25 +29,12 @@
 //! An [`Edge`] is built first, with every listener bound, and then run:
 //! `Edge::build(config, ..).await?.run(drain).await`.
 
-mod access;
 mod admin;
 mod assembly;
-mod cluster;
-pub mod config;
-mod egress;
-mod http;
-mod ingest;
-mod jobs;
-pub mod limits;
-mod observe;
-mod offers;
-mod prices;
-mod runtime;
-mod session;
-mod transport;
 
-pub use self::jobs::exec_if_child;
 pub use assembly::{BuildError, Edge, Flags, Listeners, Origins, check, main};
-pub use config::{Coalesce, Config};
-pub use http::{BadWords, Trials, UnreadableLibrary};
+pub use edge_config as config;
+pub use edge_config::{Coalesce, Config};
+pub use edge_http::{BadWords, Trials, UnreadableLibrary};
+pub use edge_jobs::exec_if_child;
 pub use relay::route;

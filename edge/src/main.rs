@@ -5,9 +5,6 @@ use std::process::ExitCode;
 use clap::Parser;
 use selvage_edge as edge;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(Parser)]
 #[command(version, about = "A Selvage edge")]
 struct Arguments {
@@ -19,6 +16,7 @@ fn main() -> ExitCode {
     if let Some(code) = edge::exec_if_child() {
         return code;
     }
+    node_allocator::configure();
     match Arguments::try_parse() {
         Ok(arguments) => edge::main(&arguments.flags, &[]),
         Err(error) => node::process::usage(&error),

@@ -9,14 +9,15 @@ mod report;
 
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use budget::Accounts;
 pub use budget::{CHECK_EVERY, Figures, Need, Payer, Short, Uptake};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
-pub use self::heaps::collect_heap_on_demand;
+pub use self::heaps::{collect_heap_on_demand, set_collector};
 use self::memory::Limit;
 
 /// The memory limit is read again after this time, because an orchestrator can change it.
@@ -105,6 +106,12 @@ impl Budget {
         budget.clone()
     }
 
+    /// The memory that the system allows this process, in bytes. Unlike [`Self::of_process`], this starts no thread.
+    #[must_use]
+    pub fn system_limit() -> u64 {
+        Limit::find(0).bytes
+    }
+
     fn keep_measuring(&self) {
         let pause = || {
             let interval = self.state().accounts.measure_interval();
@@ -167,7 +174,7 @@ impl Budget {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 
@@ -289,7 +296,7 @@ impl SharedPermit {
     /// # Errors
     /// The process cannot afford them.
     pub fn take(&self, account: &Account, bytes: u64) -> Result<Arc<Permit>, Short> {
-        let mut shared = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shared = self.0.lock();
         if let Some(permit) = shared.upgrade() {
             return Ok(permit);
         }

@@ -1,6 +1,6 @@
-//! The wall clock. It labels media and events, and never orders them: the clocks of two machines differ.
+//! Clocks. The wall clock labels media and events, and never orders them: the clocks of two machines differ.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The time since 1970.
 #[must_use]
@@ -16,6 +16,12 @@ pub fn since_1970() -> Duration {
 #[must_use]
 pub fn now_ms() -> u64 {
     u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The monotonic time of the runtime, which tests can pause.
+#[must_use]
+pub fn now() -> Instant {
+    tokio::time::Instant::now().into_std()
 }
 
 /// Adds the seconds that a test of clock skew has set. Released programs lack this: an offset revives expired tokens.

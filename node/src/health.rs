@@ -13,11 +13,12 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::http::StatusCode;
 use axum::routing::get;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::shutdown::Drain;
@@ -180,24 +181,12 @@ impl Health {
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
-        change(
-            &mut self
-                .inner
-                .state
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        );
+        change(&mut self.inner.state.lock());
         self.inner.changes.send_modify(|version| *version += 1);
     }
 
     fn read<R>(&self, read: impl FnOnce(&State) -> R) -> R {
-        read(
-            &self
-                .inner
-                .state
-                .lock()
-                .unwrap_or_else(PoisonError::into_inner),
-        )
+        read(&self.inner.state.lock())
     }
 }
 

@@ -46,6 +46,7 @@
 //! | [`resolve`] | the addresses of the origins |
 //! | [`address`] | the address of a listener for other machines |
 //! | [`announce`] | the lines on standard output |
+//! | [`random`] | numbers that differ from process to process |
 //! | [`rate`] | counters that log once a second |
 //! | [`limits`] | limits, each with its reason |
 //!
@@ -95,7 +96,6 @@ pub mod descriptors;
 pub mod failure;
 pub mod health;
 pub mod http;
-pub mod lease;
 pub mod limits;
 pub mod link;
 mod log_limit;
@@ -105,6 +105,7 @@ mod pem;
 pub mod private;
 pub mod problems;
 pub mod process;
+pub mod random;
 pub mod rate;
 pub mod reload;
 pub mod resolve;

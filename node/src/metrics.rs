@@ -19,13 +19,14 @@ mod process;
 
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::Router;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use parking_lot::Mutex;
 use prometheus::{Encoder as _, HistogramOpts, Opts, TextEncoder};
 use tracing::warn;
 
@@ -247,9 +248,9 @@ impl Metrics {
         )
     }
 
-    fn asked(&self) -> std::sync::MutexGuard<'_, Vec<Arc<Asked>>> {
+    fn asked(&self) -> parking_lot::MutexGuard<'_, Vec<Arc<Asked>>> {
         let asked = &self.inner.asked;
-        asked.lock().unwrap_or_else(PoisonError::into_inner)
+        asked.lock()
     }
 
     /// Names, labels and buckets are constants: an invalid or duplicate one is a bug that the first

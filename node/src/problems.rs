@@ -5,9 +5,10 @@ mod output;
 mod reporting;
 
 use std::hash::{BuildHasher as _, RandomState};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use problems::{Code, Happening, Identity, Inspection, Lead, Node, Now, Tracing};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -144,7 +145,7 @@ impl Problems {
 
     /// Calls `probe` in every inspection. It must not block.
     pub fn watch(&self, probe: impl FnMut(&mut Inspection) + Send + 'static) {
-        lock(&self.0.probes).push(Box::new(probe));
+        self.0.probes.lock().push(Box::new(probe));
     }
 
     /// Reports an error as a problem of this node while it lasts. `part` names the file or the setting.
@@ -158,7 +159,7 @@ impl Problems {
 
     /// Sets what this origin knows as the Raft leader, or that it does not lead.
     pub fn set_lead(&self, lead: Option<Lead>) {
-        *lock(&self.0.lead) = lead.map(|lead| (Instant::now(), Arc::new(lead)));
+        *self.0.lead.lock() = lead.map(|lead| (Instant::now(), Arc::new(lead)));
     }
 
     /// Inspects the parts until the future is dropped.
@@ -175,11 +176,11 @@ impl Problems {
 
     fn inspect(&self) {
         let mut inspection = self.with(|node, now| node.inspection(now));
-        for probe in lock(&self.0.probes).iter_mut() {
+        for probe in self.0.probes.lock().iter_mut() {
             probe(&mut inspection);
         }
         // A leader whose log hangs must not judge by what it knew before.
-        let lead = lock(&self.0.lead).clone();
+        let lead = self.0.lead.lock().clone();
         let lead = lead.filter(|(at, _)| at.elapsed() < self.0.settings.stall);
         let (changes, has_events) = self.with(|node, _| {
             let before = node.head().clone();
@@ -220,7 +221,7 @@ impl Problems {
 
     /// Reads or changes the machine.
     pub fn with<T>(&self, act: impl FnOnce(&mut Node, Now) -> T) -> T {
-        let mut node = lock(&self.0.node);
+        let mut node = self.0.node.lock();
         let now = Now {
             uptime: self.0.started.elapsed(),
             wall_ms: crate::clock::now_ms(),
@@ -244,7 +245,7 @@ struct ClearProbes(Problems);
 
 impl Drop for ClearProbes {
     fn drop(&mut self) {
-        let probes = std::mem::take(&mut *lock(&self.0.0.probes));
+        let probes = std::mem::take(&mut *self.0.0.probes.lock());
         drop(probes);
     }
 }
@@ -252,13 +253,13 @@ impl Drop for ClearProbes {
 impl LastError {
     /// Sets the cause of the problem, or ends it.
     pub fn set(&self, cause: Option<String>) {
-        *lock(&self.0) = cause;
+        *self.0.lock() = cause;
     }
 
     /// The cause, while the part fails.
     #[must_use]
     pub fn get(&self) -> Option<String> {
-        lock(&self.0).clone()
+        self.0.lock().clone()
     }
 }
 
@@ -270,8 +271,4 @@ fn identity(name: &str) -> Identity {
         is_origin: false,
         has_webhook: false,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -74,8 +74,8 @@ impl Counter {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Mutex;
 
+    use parking_lot::Mutex;
     use tokio::time::Instant;
 
     use super::*;
@@ -109,8 +109,8 @@ mod tests {
         let counter = Counter::reporting({
             let total = Arc::clone(&total);
             move |count| {
-                *total.lock().unwrap() += count;
-                if *total.lock().unwrap() == 1234 {
+                *total.lock() += count;
+                if *total.lock() == 1234 {
                     all.send(()).unwrap();
                 }
             }

@@ -10,9 +10,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -192,7 +193,7 @@ struct KnownOrigins {
 
 impl KnownOrigins {
     fn learn(&self, part: usize, addresses: BTreeSet<Address>) {
-        let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut parts = self.parts.lock();
         parts[part] = addresses;
         let union: BTreeSet<_> = parts.iter().flatten().chain(&self.fixed).cloned().collect();
         self.known.send_if_modified(|known| {

@@ -2,7 +2,7 @@
 //!
 //! Alone in its file, because a process sets up logging once.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -10,6 +10,7 @@ use axum::extract::Extension;
 use axum::routing::post;
 use node::link::{self, Listener};
 use node::telemetry::{self, Log, Trace};
+use parking_lot::Mutex;
 
 /// The path of `Export` in opentelemetry/proto/collector/trace/v1/trace_service.proto.
 const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Export";
@@ -17,10 +18,7 @@ const EXPORT: &str = "/opentelemetry.proto.collector.trace.v1.TraceService/Expor
 type Received = Arc<Mutex<Vec<Bytes>>>;
 
 async fn export(Extension(received): Extension<Received>, body: Bytes) -> http::Response<Body> {
-    received
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .push(body);
+    received.lock().push(body);
     // An empty ExportTraceServiceResponse: no compression, no bytes.
     let mut response = http::Response::new(Body::from([0u8; 5].as_slice()));
     let headers = response.headers_mut();
@@ -60,7 +58,7 @@ async fn spans_reach_the_collector_before_the_process_ends() {
     tracing::info_span!("rtmp.publish", stream = "live/a").in_scope(|| ());
     guard.shutdown().await;
 
-    let received = received.lock().unwrap();
+    let received = received.lock();
     assert_eq!(received.len(), 1);
     for word in ["rtmp.publish", "live/a", "selvage-edge", "edge-7"] {
         assert!(contains(&received[0], word), "{word}");

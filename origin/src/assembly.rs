@@ -19,15 +19,17 @@ use node::resolve::Entry;
 use node::shutdown::Drain;
 use tokio::sync::watch;
 
-use crate::config::{Cluster, Config};
-use crate::fms::{self, Port};
-use crate::hub::Hub;
-use crate::log::{Disk, Folder, Log, Owner, Recovered};
-use crate::operators::Operators;
-use crate::raft::{AddressBook, Connector, Discovery, Leadership, RaftHandle, RaftTask, Times};
+use crate::metrics;
+use crate::status;
 use crate::status::Exposure;
 use crate::webhook::Webhook;
-use crate::{metrics, raft, status};
+use hub::Hub;
+use origin_config::{Cluster, Config};
+use origin_operators::Operators;
+use origin_raft as raft;
+use origin_raft::log::{Disk, Folder, Log, Owner, Recovered};
+use origin_raft::{AddressBook, Connector, Discovery, Leadership, RaftHandle, RaftTask, Times};
+use origin_service::fms::{self, Port};
 
 /// An origin whose listeners are bound, and that does not serve yet.
 pub struct Origin {
@@ -42,7 +44,7 @@ pub struct Origin {
     id: OriginId,
     config: Config,
     listener: Listener,
-    direct_links: crate::service::media::DirectLinks,
+    direct_links: origin_service::media::DirectLinks,
     tls: Option<Mutual>,
     exposure: Exposure,
     http: Option<(Server, Health, Drain)>,
@@ -124,7 +126,7 @@ pub enum BuildError {
         /// The data folder.
         folder: String,
         /// The reason.
-        source: crate::log::Error,
+        source: origin_raft::log::Error,
     },
 }
 
@@ -212,7 +214,7 @@ impl Origin {
             listener,
             founders: BTreeMap::new(),
             join: Vec::new(),
-            disk: Box::new(crate::log::Ram::new()),
+            disk: Box::new(origin_raft::log::Ram::new()),
         };
         Self::compose(config, parts)
     }
@@ -248,7 +250,7 @@ impl Origin {
         if let Some(warning) = exposure.warning {
             tracing::warn!("{warning}");
         }
-        let hub = Arc::new(Hub::new(config.limits.clone(), config.publish_grace));
+        let hub = Arc::new(Hub::new(config.limits.of_hub(), config.publish_grace));
         let metrics = Metrics::new("origin", &config.id);
         let webhook = Webhook::new(&config.events).map_err(BuildError::Webhook)?;
         let problems =
@@ -291,8 +293,8 @@ impl Origin {
             raft: raft.clone(),
             hub: Arc::clone(&hub),
             lead: lead_sender,
-            timing: metrics::timing(&metrics),
-            commits: metrics::commits(&metrics),
+            timing: origin_raft::metrics::timing(&metrics),
+            commits: origin_raft::metrics::commits(&metrics),
         };
         Ok(Self {
             grpc_addr,
@@ -448,7 +450,7 @@ fn open_log(config: &Config, disk: Box<dyn Disk>) -> Result<(Log, Recovered), Bu
         node: number(config),
         cluster: config.cluster.id(),
     };
-    Log::open(disk, owner, crate::chance()).map_err(|source| BuildError::Log {
+    Log::open(disk, owner, node::random::nonzero()).map_err(|source| BuildError::Log {
         folder: config.folder().display().to_string(),
         source,
     })

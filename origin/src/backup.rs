@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use object_store::aws::AmazonS3;
 
-use crate::log::{self, COPIED, Disk as _, Folder, Log, Owner, RESTORE, RESTORING};
+use origin_raft::log::{self, COPIED, Disk as _, Folder, Log, Owner, RESTORE, RESTORING};
 
 /// The bucket of `s3://BUCKET/KEY`, with the credentials and settings of the environment, and the key.
 ///
@@ -15,8 +15,8 @@ use crate::log::{self, COPIED, Disk as _, Folder, Log, Owner, RESTORE, RESTORING
 /// The URL or the settings are invalid.
 pub fn object_store(url: &str) -> io::Result<(AmazonS3, &str)> {
     let invalid = || io::Error::other("expected s3://BUCKET/KEY");
-    let (_, key) = crate::config::parse_store(url).ok_or_else(invalid)?;
-    let bucket = crate::recorder::Bucket::open(url).map_err(io::Error::other)?;
+    let (_, key) = origin_config::parse_store(url).ok_or_else(invalid)?;
+    let bucket = origin_recorder::Bucket::open(url).map_err(io::Error::other)?;
     Ok((bucket.into_store(), key))
 }
 
@@ -110,8 +110,8 @@ impl Target {
     /// The disk fails.
     pub fn write(&mut self, state: State) -> Result<(), Error> {
         self.is_untouched = false;
-        let (mut log, _) = Log::open(self.disk.share(), Owner::NOBODY, crate::chance())?;
-        Ok(crate::raft::restore::write_state(&mut log, state.0)?)
+        let (mut log, _) = Log::open(self.disk.share(), Owner::NOBODY, node::random::nonzero())?;
+        Ok(origin_raft::restore::write_state(&mut log, state.0)?)
     }
 
     /// Makes the folder usable, in one step. Its origin will found a new cluster.

@@ -10,7 +10,8 @@ use node::reload::Followed;
 use node::shutdown::{Drain, on_signals};
 use tracing::{info, warn};
 
-use crate::{Config, Origin};
+use crate::Origin;
+use origin_config::Config;
 
 /// Flags take precedence over variables, and these over the file.
 #[derive(Clone, Debug, Default, clap::Args)]

@@ -5,9 +5,6 @@ use std::process::ExitCode;
 use clap::Parser;
 use selvage_origin as origin;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[derive(Parser)]
 #[command(version, about = "A Selvage origin")]
 struct Arguments {
@@ -16,6 +13,7 @@ struct Arguments {
 }
 
 fn main() -> ExitCode {
+    node_allocator::configure();
     match Arguments::try_parse() {
         Ok(arguments) => origin::main(&arguments.flags, &[]),
         Err(error) => node::process::usage(&error),

@@ -3,35 +3,13 @@
 use std::sync::Arc;
 
 use model::StreamKey;
-use node::metrics::{About, Metrics, Named, PerStream, SECONDS, Settings, catch_up, level};
+use node::metrics::{About, Metrics, Named, PerStream, Settings, catch_up, level};
 use tokio::sync::watch;
 
-use crate::apps::Apps;
-use crate::hub::Hub;
-use crate::log::worker::Timing;
-use crate::raft::{Commits, Leadership, RaftHandle};
-use crate::service::peers::SharedDirectory;
-
-/// How long the disk takes.
-pub(crate) fn timing(metrics: &Metrics) -> Timing {
-    Timing {
-        append: metrics.histogram(
-            "selvage_raft_append_seconds",
-            "Writing and syncing one batch of the log.",
-            SECONDS,
-        ),
-        sync: metrics.histogram(
-            "selvage_raft_sync_seconds",
-            "The sync (fsync) of one batch of the log.",
-            SECONDS,
-        ),
-        save: metrics.histogram(
-            "selvage_raft_snapshot_save_seconds",
-            "Writing a snapshot to disk.",
-            SECONDS,
-        ),
-    }
-}
+use hub::Hub;
+use origin_apps::Apps;
+use origin_raft::{Leadership, RaftHandle};
+use origin_service::peers::SharedDirectory;
 
 /// Metrics of the hub.
 pub(crate) fn of_hub(metrics: &Metrics, hub: &Arc<Hub>) {
@@ -153,20 +131,6 @@ fn named(key: &StreamKey) -> Named {
     }
 }
 
-/// Metrics of commits.
-pub(crate) fn commits(metrics: &Metrics) -> Commits {
-    let seconds = metrics.histogram(
-        "selvage_raft_commit_seconds",
-        "On the leader: from writing an entry to applying it.",
-        SECONDS,
-    );
-    let objects = metrics.counter(
-        "selvage_object_changes_total",
-        "Changes of shared objects that this origin has applied, as every origin does.",
-    );
-    Commits::new(seconds, objects)
-}
-
 /// Metrics of the cluster.
 pub(crate) fn of_raft(metrics: &Metrics, raft: &RaftHandle, lead: &watch::Receiver<Leadership>) {
     let running = metrics.gauge(
@@ -285,7 +249,7 @@ pub(crate) fn of_apps(metrics: &Metrics, apps: Apps) {
 /// Metrics of the scheduler of jobs. Only the leader's decisions count.
 pub(crate) fn of_jobs(
     metrics: &Metrics,
-    jobs: crate::service::jobs::Service,
+    jobs: origin_service::jobs::Service,
     lead: watch::Receiver<Leadership>,
 ) {
     let unserved = metrics.gauge(
@@ -304,7 +268,7 @@ pub(crate) fn of_jobs(
 }
 
 /// Metrics of the copies of recordings.
-pub(crate) fn of_copies(metrics: &Metrics, repair: crate::recorder::Repair) {
+pub(crate) fn of_copies(metrics: &Metrics, repair: origin_recorder::Repair) {
     let missing = metrics.gauge(
         "selvage_recording_copies_missing",
         "Copies of recording segments that this origin has yet to make, at other origins or in the object store.",

@@ -7,8 +7,8 @@ use fabric::v1::ClusterStatus;
 use node::link::Admission;
 use serde_json::{Value, json};
 
-use crate::hub::Hub;
-use crate::raft::RaftHandle;
+use hub::Hub;
+use origin_raft::RaftHandle;
 
 /// Listed streams. For more, there are the metrics.
 const STREAMS_MAX: usize = 1000;

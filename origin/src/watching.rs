@@ -17,11 +17,11 @@ use problems::{Code, Inspection, Lead, Published};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::config::Config;
-use crate::hub::Hub;
-use crate::raft::{DiskFault, Leadership, MemberState, RaftHandle};
-use crate::recorder::Recorder;
-use crate::service;
+use hub::Hub;
+use origin_config::Config;
+use origin_raft::{DiskFault, Leadership, MemberState, RaftHandle};
+use origin_recorder::Recorder;
+use origin_service as service;
 
 /// The parts that are inspected.
 pub(crate) struct Watched {

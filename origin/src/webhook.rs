@@ -16,7 +16,7 @@ use problems::{Code, Event};
 use reqwest::header::CONTENT_TYPE;
 use sha2::Sha256;
 
-use crate::config::Events;
+use origin_config::Events;
 
 /// How long the server may take for one event.
 const TIMEOUT: Duration = Duration::from_secs(5);

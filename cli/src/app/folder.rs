@@ -6,8 +6,8 @@ use std::path::Path;
 use std::{fs, io};
 
 use super::tar::{self, Entry};
-use crate::exit::Failure;
 use crate::remote::warn;
+use cli_exit::Failure;
 
 /// Folders within each other, and bytes of all scripts: what origins take.
 const DEPTH_MAX: usize = 8;

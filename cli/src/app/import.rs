@@ -11,8 +11,8 @@ use origin::StoredObject;
 use serde_json::{Map, json};
 
 use super::DEPLOY_PATIENCE;
-use crate::exit::Failure;
 use crate::operate::Admin;
+use cli_exit::Failure;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Flags {

@@ -9,8 +9,8 @@ use archive::{Item, Name};
 
 use super::Run;
 use super::source::{Error, malformed};
-use crate::exit::Failure;
 use crate::json::items;
+use cli_exit::Failure;
 
 pub(super) async fn copy(run: &mut Run<'_>, origins: &[String]) -> Result<(), Failure> {
     let mut newest = BTreeMap::new();

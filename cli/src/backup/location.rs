@@ -13,7 +13,7 @@ use object_store::aws::AmazonS3;
 use object_store::path::Path as Key;
 use object_store::{ObjectStore as _, ObjectStoreExt as _};
 
-use crate::exit::Failure;
+use cli_exit::Failure;
 
 /// The names of backups in a folder begin and end with these, and have the time in between.
 const PREFIX: &str = "selvage-";

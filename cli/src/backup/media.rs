@@ -11,7 +11,7 @@ use recording::Piece;
 use super::source::{Error, malformed};
 use super::stored::describe;
 use super::{Run, texts};
-use crate::exit::Failure;
+use cli_exit::Failure;
 
 /// How often a recording is listed while it changes or a store is slow, and the pause between two rounds.
 const ROUNDS: usize = 12;

@@ -11,7 +11,7 @@ use object_store::{MultipartUpload, ObjectStoreExt as _};
 use tempfile::NamedTempFile;
 
 use super::location::Location;
-use crate::exit::Failure;
+use cli_exit::Failure;
 
 /// How the name of a file begins while it is written.
 const UNFINISHED: &str = ".selvage-unfinished-";

@@ -11,9 +11,9 @@ use node::admin::{ApiReply, bodies};
 use recording::Piece;
 use serde_json::Value;
 
-use crate::exit::Failure;
 use crate::json::items;
 use crate::operate::Admin;
+use cli_exit::Failure;
 
 /// How long one request may take. An edge gives an origin 20 s.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -9,7 +9,7 @@ use model::StreamKey;
 use recording::Piece;
 
 use super::location::Location;
-use crate::exit::{self, Failure};
+use cli_exit::{self as exit, Failure};
 
 /// The last second of the year 9999. `humantime` formats no later one.
 const TIME_MAX: u64 = 253_402_300_799;

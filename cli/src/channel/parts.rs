@@ -11,10 +11,10 @@ use serde_json::{Value, json};
 
 use super::{Named, TIMEOUT, show};
 use crate::columns::text;
-use crate::exit::Failure;
 use crate::inspect::Flags;
 use crate::jobs::{Arguments, Push};
 use crate::operate::{seconds, time};
+use cli_exit::Failure;
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Poster {

@@ -11,7 +11,7 @@ use serde_json::json;
 use tonic::Status;
 
 use super::{OriginArgs, Outcome, POLL_EVERY, remove};
-use crate::exit::cause;
+use cli_exit::cause;
 
 /// Time for one answer of an origin or of DNS. An origin that polls the others needs some seconds if one is down.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::NodeId;
@@ -17,6 +17,7 @@ use node::resolve::Entry;
 use node::shutdown::Drain;
 use origin::log::Folder;
 use origin::{Origin, Parts};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -133,7 +134,7 @@ async fn keep(member: Arc<Member>, mut ended: oneshot::Receiver<End>) -> Result<
 
 impl Member {
     fn kill(&self) -> bool {
-        let mut killer = self.killer.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut killer = self.killer.lock();
         killer.take().is_some_and(|killer| killer.send(()).is_ok())
     }
 
@@ -158,7 +159,7 @@ impl Member {
             .name(self.id.clone())
             .spawn(run)?;
         built.await??;
-        *self.killer.lock().unwrap_or_else(PoisonError::into_inner) = Some(killer);
+        *self.killer.lock() = Some(killer);
         Ok(ended)
     }
 

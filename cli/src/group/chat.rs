@@ -4,8 +4,8 @@ use client::{GroupAddress, GroupEvent, GroupSpec, NetEvent, PeerId, Side, Value}
 use tokio::time::{Duration, Instant, interval};
 
 use super::{Entrance, Joined, check_enabled, refused, unreachable};
-use crate::exit::{self, Failure};
 use crate::peer::{say, typed_lines};
+use cli_exit::{self as exit, Failure};
 
 /// Talk to all members of a group.
 #[derive(Clone, Debug, clap::Args)]

@@ -14,9 +14,9 @@ use client::{GroupEvent, GroupSpec, NetGroup, NetGroupEvents, Value};
 use sha2::{Digest as _, Sha256};
 
 use super::{Entrance, Joined, check_enabled, refused};
-use crate::exit::{self, Failure};
 use crate::peer::say;
 use crate::remote::seconds;
+use cli_exit::{self as exit, Failure};
 
 /// Share a file with all members of a group that want it.
 #[derive(Clone, Debug, clap::Args)]

@@ -4,8 +4,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use client::{GroupSpecifier, MulticastAddress, Password, PeerId};
 
-use crate::exit::Failure;
 use crate::peer::say;
+use cli_exit::Failure;
 
 /// Print the groupspec of a new group.
 #[derive(Clone, Debug, clap::Args)]

@@ -10,8 +10,8 @@ use client::{
 use tokio::time::{sleep, timeout};
 
 use super::{check_enabled, check_local, is_without_peers, refused, unreachable};
-use crate::exit::Failure;
 use crate::peer;
+use cli_exit::Failure;
 
 /// A stream in a group, to publish or to play.
 pub(crate) struct GroupStream {

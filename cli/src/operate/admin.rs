@@ -1,6 +1,5 @@
 //! The client of the admin API.
 
-
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -15,8 +14,8 @@ use node::http::ClientSettings;
 use serde_json::{Value, json};
 
 use super::{Setting, optional, optional_address, path_of};
-use crate::exit::{self, Failure};
 use crate::json::items;
+use cli_exit::{self as exit, Failure};
 
 /// The flags of every command that uses the admin API.
 #[derive(Clone, Debug, clap::Args)]

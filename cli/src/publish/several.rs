@@ -12,8 +12,8 @@ use rtmp::MessageKind;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
-use crate::exit::Failure;
 use crate::remote::{tell_fallback, warn_about};
+use cli_exit::Failure;
 
 /// Messages that wait for one server: more than a stream has in the time after which a silent server is given up.
 const QUEUE: usize = 4096;

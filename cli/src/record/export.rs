@@ -16,10 +16,10 @@ use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::sessions::Named;
-use crate::exit::{self, Failure};
 use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
+use cli_exit::{self as exit, Failure};
 
 /// How long a part may take to arrive.
 const PATIENCE: Duration = Duration::from_secs(30);

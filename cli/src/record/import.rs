@@ -11,10 +11,10 @@ use recording::{ImportQueue, Imported, Importer};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use crate::exit::Failure;
 use crate::operate::Admin;
 use crate::progress::{Progress, clock};
 use crate::tags::Tags;
+use cli_exit::Failure;
 
 /// How long a part may take to be stored at two origins.
 const PATIENCE: Duration = Duration::from_secs(30);

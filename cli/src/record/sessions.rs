@@ -7,10 +7,10 @@ use model::url::encode;
 use recording::sessions::Title;
 use serde_json::{Value, json};
 
-use crate::exit::Failure;
 use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
+use cli_exit::Failure;
 
 /// A session, as arguments.
 #[derive(Clone, Debug, clap::Args)]

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 
 use origin::backup::{Error, State, Target, has_log};
 
-use crate::exit::Failure;
 use crate::serve::{ORIGIN, SHOWN, TOKEN};
+use cli_exit::Failure;
 
 /// The subfolder in which files wait until the whole backup is verified. It is on their file system, so moving them is quick.
 const STAGED: &str = ".selvage-restore";

@@ -9,7 +9,7 @@ use node::process::chain;
 use node::tls::Trust;
 use serde_json::Value;
 
-use crate::exit::Failure;
+use cli_exit::Failure;
 
 /// The name of this program in `managedFields`.
 pub(super) const MANAGER: &str = "selvage-scale";

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use serde_json::{Value, json};
 
 use super::api::Api;
-use crate::exit::{self, Failure};
+use cli_exit::{self as exit, Failure};
 
 /// Put a random key into an empty Secret of Kubernetes, from inside a pod.
 #[derive(Clone, Debug, clap::Args)]

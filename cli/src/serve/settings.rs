@@ -25,7 +25,7 @@ const CLUSTER_KEYS: &[&str] = &["origins", "link"];
 const LIVE: [&str; 1] = ["live/*"];
 
 /// The origin's log lines about elections and links say nothing on one server.
-const LOG: &str = "info,selvage_origin::raft=warn,selvage_origin::service::media=warn,selvage_edge::cluster::link=warn,node::link=warn";
+const LOG: &str = "info,selvage_origin_raft=warn,selvage_origin_raft::log=info,selvage_origin_service::media=warn,selvage_edge_cluster::link=warn,node::link=warn";
 
 #[derive(Clone)]
 pub(super) struct Settings {

@@ -11,9 +11,9 @@ use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
 
 use super::{ConnectArgs, line, say};
-use crate::exit::Failure;
 use crate::json::show;
 use crate::remote::warn;
+use cli_exit::Failure;
 
 /// When to print that the command is waiting.
 const SILENCE: Duration = Duration::from_secs(2);

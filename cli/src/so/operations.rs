@@ -8,9 +8,9 @@ use serde_json::json;
 use session::client::operations::UNDECIDED;
 
 use super::{Object, ObjectArgs, SOON, WriteArgs, say, sleep_until};
-use crate::exit::{self, Failure};
 use crate::json;
 use crate::remote::seconds;
+use cli_exit::{self as exit, Failure};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Append {

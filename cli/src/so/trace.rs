@@ -12,8 +12,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::{ConnectArgs, Object, check, sleep_until, warn};
-use crate::exit::Failure;
 use crate::remote::seconds;
+use cli_exit::Failure;
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Flags {

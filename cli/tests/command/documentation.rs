@@ -208,7 +208,7 @@ fn documented_files_and_items_exist() {
 fn is_in_crate(path: &str) -> bool {
     let (first, rest) = path.split_once("::").expect("a path has two parts");
     let folder = ["", "proto/"]
-        .map(|parent| root_file(&format!("{parent}{first}/src")))
+        .map(|parent| root_file(&format!("{parent}{}/src", first.replace('_', "/"))))
         .into_iter()
         .find(|folder| folder.exists());
     let Some(folder) = folder else {

@@ -6,6 +6,7 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+mod costs;
 mod documentation;
 mod linking;
 mod manual;

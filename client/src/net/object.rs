@@ -4,10 +4,11 @@ mod entry;
 mod operations;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use amf::Value;
 use model::{ObjectKind, ObjectName, SlotName};
+use parking_lot::Mutex;
 use session::client::RemoteObject;
 use session::client::object::Swapped;
 
@@ -124,7 +125,7 @@ impl SharedObject {
     /// A snapshot of the object, including unconfirmed writes.
     #[must_use]
     pub fn data(&self) -> Data {
-        let object = lock(&self.object);
+        let object = self.object.remote.lock();
         let slots = object
             .slots()
             .filter(|(slot, _)| !room::is_presence(slot.as_str()))
@@ -138,7 +139,11 @@ impl SharedObject {
     /// The value of a slot, including unconfirmed writes.
     #[must_use]
     pub fn get(&self, slot: &str) -> Option<Value> {
-        lock(&self.object).get(&SlotName::new(slot).ok()?).cloned()
+        self.object
+            .remote
+            .lock()
+            .get(&SlotName::new(slot).ok()?)
+            .cloned()
     }
 
     /// Sets a slot; null and undefined remove it.
@@ -166,13 +171,13 @@ impl SharedObject {
         let _updating = self.object.updating.lock().await;
         loop {
             self.flush().await?;
-            let known = lock(&self.object).get(&slot).cloned();
+            let known = self.object.remote.lock().get(&slot).cloned();
             let value = change(known.as_ref());
             let (slot, new) = (slot.clone(), value.clone());
             self.write(move |object| Ok(object.swap(slot, known.as_ref(), new)?))
                 .await?;
             self.flush().await?;
-            let swapped = lock(&self.object).take_swapped();
+            let swapped = self.object.remote.lock().take_swapped();
             match swapped.ok_or(Error::Disconnected)? {
                 Swapped::Done => return Ok(value),
                 Swapped::Conflict => {}
@@ -296,9 +301,4 @@ impl SharedObjectEvents {
         let event = self.events.recv(skipped).await;
         event.ok_or_else(|| super::end_error(&self.over))
     }
-}
-
-fn lock(object: &Shared) -> MutexGuard<'_, RemoteObject> {
-    // A panic leaves complete values behind.
-    object.remote.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,7 +1,9 @@
 //! The lab: its hosts, and the links between them.
 
 use std::net::Ipv4Addr;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::error::Error;
 use crate::ethernet::Port;
@@ -127,10 +129,7 @@ impl Netlab {
     pub fn translate(&self, kind: Nat, hosts: &[&Host]) -> Result<Ipv4Addr, Error> {
         let ports: Vec<Port> = hosts.iter().map(|host| self.port(host)).collect();
         let known = self.hosts();
-        let mut count = self
-            .translators
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut count = self.translators.lock();
         let (what, max) = ("hosts", HOSTS_MAX);
         let last = HOSTS_MAX.checked_sub(*count + 1);
         let number = last
@@ -305,18 +304,15 @@ impl Netlab {
     }
 
     fn wires(&self) -> MutexGuard<'_, Wires> {
-        self.wires.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wires.lock()
     }
 
     fn translators(&self) -> usize {
-        *self
-            .translators
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        *self.translators.lock()
     }
 
     fn hosts(&self) -> MutexGuard<'_, Vec<Host>> {
-        self.hosts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.hosts.lock()
     }
 }
 

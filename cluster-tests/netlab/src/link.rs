@@ -1,6 +1,6 @@
 //! One direction between two hosts.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::ethernet::Port;
 use crate::impairment::{Impairment, LinkStats};
@@ -47,6 +47,6 @@ impl<'lab> Link<'lab> {
     }
 
     fn wires(&self) -> MutexGuard<'lab, Wires> {
-        self.wires.lock().unwrap_or_else(PoisonError::into_inner)
+        self.wires.lock()
     }
 }

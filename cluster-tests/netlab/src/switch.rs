@@ -1,11 +1,12 @@
 //! The thread that forwards frames between the hosts' interfaces.
 
 use std::os::fd::{AsFd, OwnedFd};
+use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender, channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use tappers::Tap;
 
@@ -94,7 +95,7 @@ fn run(wires: &Mutex<Wires>, bell: &OwnedFd, coming: &Receiver<Tap>) {
                 let _lost = tap.send(frame);
             }
         };
-        let mut wires = wires.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut wires = wires.lock();
         for (port, tap) in taps.iter().enumerate() {
             if read.get(port + 1) != Some(&true) {
                 continue;
@@ -115,10 +116,7 @@ fn run(wires: &Mutex<Wires>, bell: &OwnedFd, coming: &Receiver<Tap>) {
 
 /// Waits for input. Returns which descriptors are readable: the event, then the interfaces.
 fn wait(bell: &OwnedFd, taps: &[Tap], wires: &Mutex<Wires>) -> Vec<bool> {
-    let due = wires
-        .lock()
-        .unwrap_or_else(PoisonError::into_inner)
-        .poll_timeout();
+    let due = wires.lock().poll_timeout();
     let timeout = due.map(|due| {
         let left = due.saturating_duration_since(Instant::now());
         Timespec {

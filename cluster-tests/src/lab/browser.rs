@@ -5,7 +5,9 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::peer::program;
 use super::process::Process;
@@ -109,10 +111,7 @@ impl Browser {
 
     /// What the page has reported so far.
     pub fn reports(&self) -> Vec<String> {
-        self.reports
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.reports.lock().clone()
     }
 }
 
@@ -192,7 +191,7 @@ fn serve(mut socket: &TcpStream, page: &str, reports: &Mutex<Vec<String>>) {
     headers.for_each(drop);
     let path = request.split(' ').nth(1).unwrap_or_default();
     let (kind, body) = if let Some(text) = path.strip_prefix("/report?") {
-        let mut reports = reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = reports.lock();
         reports.push(text.to_owned());
         ("text/plain", Some(Vec::new()))
     } else if let Some(module) = path.strip_prefix("/modules/") {

@@ -1,10 +1,11 @@
 //! A client that calls the script of its application, and is called by it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Condvar, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use client::{CallId, Connection, Event, Options, Target, Value};
+use parking_lot::{Condvar, Mutex};
 use tokio::sync::mpsc;
 
 use super::until::SOON;
@@ -57,11 +58,7 @@ impl Caller {
     /// What has happened, as lines: `connected`, `joined "amy"` for a call, `say = 5` for a result, `say failed: WHY`,
     /// `closed: WHY`.
     pub fn heard(&self) -> Vec<String> {
-        let heard = self
-            .heard
-            .lines
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
+        let heard = self.heard.lines.lock();
         heard.clone()
     }
 
@@ -72,13 +69,8 @@ impl Caller {
     #[track_caller]
     pub fn until_last(&self, line: &str) {
         let is_missing = |lines: &mut Vec<String>| lines.last().is_none_or(|last| last != line);
-        let lines = self
-            .heard
-            .lines
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner);
-        let waited = self.heard.grown.wait_timeout_while(lines, SOON, is_missing);
-        let (lines, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        let mut lines = self.heard.lines.lock();
+        (self.heard.grown).wait_while_for(&mut lines, is_missing, SOON);
         assert_eq!(lines.last().map(String::as_str), Some(line));
     }
 
@@ -104,7 +96,7 @@ async fn run(
     mut orders: mpsc::UnboundedReceiver<(String, Vec<Value>)>,
 ) {
     let hear = |line: String| {
-        let mut lines = heard.lines.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut lines = heard.lines.lock();
         lines.push(line);
         heard.grown.notify_all();
     };

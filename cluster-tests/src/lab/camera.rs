@@ -2,8 +2,10 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::cadence::Cadence;
 use super::numbered::{CONFIGURATION, FrameId};
@@ -70,7 +72,7 @@ impl Camera {
 
     /// Changes what it does, from its next frame on.
     pub fn set(&self, state: State) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = state;
+        *self.0.lock() = state;
     }
 }
 
@@ -94,7 +96,7 @@ fn send(mut raw: Raw, stream: u32, filler: u32, state: &Weak<Mutex<State>>) -> i
         let Some(state) = state.upgrade() else {
             break;
         };
-        let state = *state.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = *state.lock();
         // Reading answers pings.
         match raw.next_status() {
             Err(error) if !is_timeout(&error) => return Err(error),

@@ -11,11 +11,12 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use model::ObjectKind;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
@@ -158,7 +159,7 @@ impl Crowd {
     #[must_use]
     pub fn complaints(&self) -> Vec<String> {
         let complaints = self.shared.complaints.lock();
-        complaints.unwrap_or_else(PoisonError::into_inner).clone()
+        complaints.clone()
     }
 
     /// Lets all clients finish their current requests.
@@ -209,10 +210,7 @@ impl Shared {
     }
 
     pub(super) fn complain(&self, text: String) {
-        let complaints = self.complaints.lock();
-        complaints
-            .unwrap_or_else(PoisonError::into_inner)
-            .push(text);
+        self.complaints.lock().push(text);
     }
 
     /// The number of a client at an object.

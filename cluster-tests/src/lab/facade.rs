@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use amf::Value;
@@ -11,6 +11,7 @@ use client::{
     MultiConnection, MultiEvent, MultiEvents, MultiOptions, Need, ServerState, SetupStatus,
     SoOutcome, SyncEvent,
 };
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::crowd::{FACADES_FROM, Shared};
@@ -82,7 +83,7 @@ impl Facade {
                 .map(|edge| format!("rtmp://{edge}/live"))
                 .collect();
             mc.connect(&urls).await.expect("the facade is there");
-            let set_up = || lock(&desk).setup.take();
+            let set_up = || desk.lock().setup.take();
             let setup = loop {
                 if let Some(setup) = set_up() {
                     break setup;
@@ -109,7 +110,7 @@ impl Facade {
                 back: None,
                 failovers: Vec::new(),
             };
-            lock(&desk).add(name, seat);
+            desk.lock().add(name, seat);
             if let Err(error) = mc.shared_object_setup(name, true).await {
                 shared.complain(format!("facade {client} cannot use {name}: {error}"));
             }
@@ -135,10 +136,10 @@ impl Facade {
     /// Records for each failover since when the next edge delivers messages, if it does by now.
     pub async fn record_failovers(&self) {
         for name in &self.objects {
-            let count = lock(&self.desk).seats[name].failovers.len();
+            let count = self.desk.lock().seats[name].failovers.len();
             if count > 0
                 && let Ok(Some(since)) = self.mc.so_subscribed_since(name).await
-                && let Some(seat) = lock(&self.desk).seats.get_mut(name)
+                && let Some(seat) = self.desk.lock().seats.get_mut(name)
             {
                 for at in seat.failovers.drain(..count) {
                     seat.pen.fail_over(at, since);
@@ -218,7 +219,7 @@ impl Facade {
     }
 
     fn ask(&self, name: &str, what: Ask) -> (Connection, u64) {
-        let desk = lock(&self.desk);
+        let desk = self.desk.lock();
         let seat = desk.seats.get(name).expect("it is used");
         let ask = seat.pen.ask(&seat.object, what);
         (seat.pen.clone(), ask)
@@ -226,7 +227,7 @@ impl Facade {
 
     /// The object that received an older version after a newer one, if there is any.
     pub fn went_back(&self) -> Option<String> {
-        let desk = lock(&self.desk);
+        let desk = self.desk.lock();
         let mut seats = desk.seats.iter();
         seats.find_map(|(name, seat)| {
             let (from, to) = seat.back?;
@@ -278,7 +279,7 @@ impl Desk {
 
 async fn listen(mut events: MultiEvents, edges: Vec<SocketAddr>, desk: Arc<Mutex<Desk>>) {
     while let Some(event) = events.next().await {
-        let mut desk = lock(&desk);
+        let mut desk = desk.lock();
         match event {
             MultiEvent::OnStatus(status) => desk.setup = Some(status),
             MultiEvent::Sync { name, event } => {
@@ -349,8 +350,4 @@ async fn join_all<F: Future<Output = ()>>(lives: Vec<F>) {
         }
     })
     .await;
-}
-
-fn lock(desk: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
-    desk.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::io::{AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -131,7 +132,7 @@ impl Front {
     }
 
     fn at(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, usize>> {
-        self.inner.at.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.at.lock()
     }
 }
 

@@ -7,10 +7,12 @@
 
 use std::io;
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::cadence::Cadence;
 use super::raw::amf::{self, Amf};
@@ -137,21 +139,18 @@ impl Live {
 
     /// The messages sent so far, as viewers should receive them.
     pub fn sent(&self) -> Vec<Message> {
-        let sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = self.sent.lock();
         sent.iter().map(|(_, message)| message.clone()).collect()
     }
 
     /// Like [`Self::sent`], with the time right before each was sent.
     pub fn sent_when(&self) -> Vec<(Instant, Message)> {
-        self.sent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.sent.lock().clone()
     }
 
     /// Whether a message is among the last `count` sent ones.
     pub fn sent_lately(&self, message: &Message, count: usize) -> bool {
-        let sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = self.sent.lock();
         sent.iter()
             .rev()
             .take(count)
@@ -160,10 +159,7 @@ impl Live {
 
     /// The number of messages sent so far.
     pub fn count(&self) -> usize {
-        self.sent
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .len()
+        self.sent.lock().len()
     }
 
     /// Waits until this many further messages have been sent.
@@ -189,7 +185,7 @@ impl Live {
         until("the publisher has sent something", SOON, || {
             self.count() > 0
         });
-        let sent = self.sent.lock().unwrap_or_else(PoisonError::into_inner);
+        let sent = self.sent.lock();
         sent.last().expect("something was sent").1.clone()
     }
 
@@ -263,7 +259,7 @@ impl Viewer {
 
     /// Examines everything received so far.
     pub fn look<T>(&self, look: impl FnOnce(&Seen) -> T) -> T {
-        look(&self.seen.lock().unwrap_or_else(PoisonError::into_inner))
+        look(&self.seen.lock())
     }
 
     /// Whether it received a status with this code.
@@ -434,15 +430,13 @@ fn publish(
     let send = |raw: &mut Raw, message: Message, as_sent: &[u8]| {
         // Recorded before it is sent, so that tests can always find it.
         let (kind, time) = (message.kind, message.time);
-        sent.lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push((Instant::now(), message));
+        sent.lock().push((Instant::now(), message));
         raw.send(kind, stream, time, as_sent)
     };
     let mut cadence = Cadence::every(pace.every);
     for picture in 0_u32.. {
         cadence.tick();
-        let count = || sent.lock().unwrap_or_else(PoisonError::into_inner).len();
+        let count = || sent.lock().len();
         while count() >= allowed.load(Ordering::Relaxed) && !leave.load(Ordering::Relaxed) {
             cadence.tick();
         }
@@ -570,7 +564,7 @@ fn watch(mut raw: Raw, seen: &Mutex<Seen>) {
         .set_read_timeout(Some(Duration::from_secs(120)));
     loop {
         let message = raw.read();
-        let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = seen.lock();
         match message {
             Ok(message) if message.is_media() => {
                 // `|RtmpSampleAccess` and `NetStream.Data.Start` come from the server.

@@ -4,8 +4,9 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Condvar, Mutex};
 use tempfile::TempDir;
 
 use super::peer::program;
@@ -111,14 +112,14 @@ impl Minio {
 
     /// Sets what the proxy does.
     pub fn set(&self, fault: Fault) {
-        lock(&self.shared.0).fault = fault;
+        self.shared.0.lock().fault = fault;
         self.shared.1.notify_all();
     }
 
     /// The request lines that the proxy has received since the last call.
     #[must_use]
     pub fn take_requests(&self) -> Vec<String> {
-        std::mem::take(&mut lock(&self.shared.0).requests)
+        std::mem::take(&mut self.shared.0.lock().requests)
     }
 
     /// The first thousand keys with this prefix.
@@ -193,11 +194,11 @@ fn forward(
     let mut body = vec![0; length.and_then(|it| it.parse().ok()).unwrap_or(0)];
     client.read_exact(&mut body)?;
     let fault = {
-        let mut traffic = lock(&shared.0);
+        let mut traffic = shared.0.lock();
         traffic.requests.push(line.to_owned());
         let is_held = |it: &mut Traffic| it.fault == Fault::HoldUploads && line.starts_with("PUT");
-        let traffic = shared.1.wait_while(traffic, is_held);
-        traffic.unwrap_or_else(PoisonError::into_inner).fault
+        shared.1.wait_while(&mut traffic, is_held);
+        traffic.fault
     };
     if fault == Fault::SlowDown {
         let head = "HTTP/1.1 503 Slow Down\r\nconnection: close\r\ncontent-length";
@@ -207,8 +208,4 @@ fn forward(
     let head = format!("{line}\r\n{headers}\r\nconnection: close\r\n\r\n");
     server.write_all(&[head.as_bytes(), &body].concat())?;
     io::copy(&mut server, &mut client).map(drop)
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

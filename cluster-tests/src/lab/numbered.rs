@@ -9,8 +9,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::cadence::Cadence;
 use super::http;
@@ -248,7 +250,7 @@ impl Encoder {
         std::thread::spawn(move || {
             let end = publish(edge, &args, session, burst, &shared);
             let end = end.unwrap_or_else(|error| End::Disconnected(error.to_string()));
-            lock(&shared).end = Some(end);
+            shared.lock().end = Some(end);
         });
         Self {
             edge,
@@ -277,7 +279,7 @@ impl Encoder {
     }
 
     fn sent_since(&self, time: Option<Instant>) -> Range<u32> {
-        let sent = &lock(&self.state).sent;
+        let sent = &self.state.lock().sent;
         let number = |index: usize| u32::try_from(index).unwrap_or(u32::MAX);
         number(sent.partition_point(|sent| Some(*sent) < time))..number(sent.len())
     }
@@ -285,20 +287,20 @@ impl Encoder {
     /// Whether the edge has accepted the publish, and it has not ended.
     #[must_use]
     pub fn is_publishing(&self) -> bool {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         !state.sent.is_empty() && state.end.is_none()
     }
 
     /// Whether it received a status with this code.
     #[must_use]
     pub fn was_told(&self, code: &str) -> bool {
-        lock(&self.state).statuses.iter().any(|told| told == code)
+        self.state.lock().statuses.iter().any(|told| told == code)
     }
 
     /// How the publish has ended, if it has.
     #[must_use]
     pub fn end(&self) -> Option<End> {
-        lock(&self.state).end.clone()
+        self.state.lock().end.clone()
     }
 
     /// Waits until it has sent this many further frames.
@@ -316,7 +318,7 @@ impl Encoder {
 
     /// Sends no further frame, and keeps the publish open. Returns the last frame.
     pub fn stop_sending(&self) -> Option<FrameId> {
-        lock(&self.state).is_silent = true;
+        self.state.lock().is_silent = true;
         self.frames().pop()
     }
 
@@ -326,14 +328,14 @@ impl Encoder {
     /// The edge does not answer.
     #[track_caller]
     pub fn finish(&self) -> End {
-        lock(&self.state).should_finish = true;
+        self.state.lock().should_finish = true;
         until_some("the publish has ended", SOON * 2, || self.end())
     }
 }
 
 impl Drop for Encoder {
     fn drop(&mut self) {
-        lock(&self.state).should_finish = true;
+        self.state.lock().should_finish = true;
     }
 }
 
@@ -367,12 +369,12 @@ fn publish(
             cadence.tick();
         }
         match raw.next_status() {
-            Ok(code) if code.starts_with("NetStream.Record.") => lock(state).statuses.push(code),
+            Ok(code) if code.starts_with("NetStream.Record.") => state.lock().statuses.push(code),
             Ok(code) => return Ok(End::Evicted(code)),
             Err(error) if is_timeout(&error) => {}
             Err(error) => return Err(error),
         }
-        let mut state = lock(state);
+        let mut state = state.lock();
         if state.should_finish {
             break;
         }
@@ -389,10 +391,6 @@ fn publish(
     raw.command(stream, "closeStream", 0.0, &[Amf::Null])?;
     while raw.next_status()? != "NetStream.Unpublish.Success" {}
     Ok(End::Finished)
-}
-
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ mod telling;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use amf::Value;
@@ -23,6 +23,7 @@ use client::{
     Error, NetConnection, ObjectEvent, Options, SharedObject, SharedObjectEvents, SyncEvent, Target,
 };
 use model::{ObjectKind, SlotName};
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use self::telling::{About, is_about, told, written};
@@ -231,7 +232,7 @@ impl Member {
                 base: Some(remote.version()),
                 ops,
             };
-            let mut desk = lock(&desk);
+            let mut desk = desk.lock();
             assert!(desk.asked.is_none(), "one request at a time");
             let Ask::Write { ops, .. } = &what else {
                 return Ok(());
@@ -274,7 +275,7 @@ impl Member {
         let (sender, answer) = oneshot::channel();
         let what = Ask::Send { id: id.to_owned() };
         {
-            let mut desk = lock(&self.desk);
+            let mut desk = self.desk.lock();
             assert!(desk.asked.is_none(), "one request at a time");
             let number = self.pen.ask(&self.object, what.clone());
             desk.asked = Some(Asked {
@@ -345,7 +346,7 @@ impl Member {
                 return answer.unwrap_or(Answer::Undecided);
             }
             let seems = {
-                let desk = lock(&self.desk);
+                let desk = self.desk.lock();
                 let asked = desk.asked.as_ref().filter(|asked| asked.seeming.is_some());
                 asked.map(|asked| asked.number)
             };
@@ -365,7 +366,7 @@ impl Member {
     /// A request can have several fences, so each one also gets a number of its own.
     async fn send_fence(&self, request: Value) {
         let args = {
-            let mut desk = lock(&self.desk);
+            let mut desk = self.desk.lock();
             desk.fences_sent += 1;
             let args = [request, f64::from(desk.fences_sent).into()];
             desk.open_fences.push_back(args.clone());
@@ -381,7 +382,7 @@ impl Member {
         let (started, mut fenced) = (Instant::now(), Instant::now());
         let mut looks = tokio::time::interval(Duration::from_millis(5));
         while started.elapsed() < ANSWER && self.over().is_none() {
-            let Some([request, _]) = lock(&self.desk).open_fences.back().cloned() else {
+            let Some([request, _]) = self.desk.lock().open_fences.back().cloned() else {
                 return;
             };
             if fenced.elapsed() > AGAIN {
@@ -394,7 +395,7 @@ impl Member {
 
     /// Examines everything received so far.
     pub fn look<T>(&self, look: impl FnOnce(&Seen) -> T) -> T {
-        look(&lock(&self.desk).seen)
+        look(&self.desk.lock().seen)
     }
 
     /// The newest version.
@@ -534,7 +535,7 @@ impl Reader {
                 Err(error) => break error.to_string(),
             }
         };
-        let mut desk = lock(&self.desk);
+        let mut desk = self.desk.lock();
         desk.seen.over = Some(over);
         // A waiting request is undecided.
         desk.asked = None;
@@ -543,7 +544,7 @@ impl Reader {
     }
 
     fn hear(&self, event: ObjectEvent) {
-        let mut desk = lock(&self.desk);
+        let mut desk = self.desk.lock();
         let desk = &mut *desk;
         match event {
             ObjectEvent::Sync(sync) => {
@@ -656,8 +657,4 @@ impl Seen {
         }
         events
     }
-}
-
-fn lock(desk: &Mutex<Desk>) -> MutexGuard<'_, Desk> {
-    desk.lock().unwrap_or_else(PoisonError::into_inner)
 }

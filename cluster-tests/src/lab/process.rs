@@ -5,9 +5,10 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Resource, Signal, getrlimit, kill_process, setrlimit};
 
 use super::until::{SOON, until, until_some};
@@ -193,20 +194,12 @@ impl Process {
 
     /// Its standard output so far.
     pub fn stdout(&self) -> String {
-        self.output()
-            .stdout
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.output().stdout.lock().clone()
     }
 
     /// Its standard error so far.
     pub fn stderr(&self) -> String {
-        self.output()
-            .stderr
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.output().stderr.lock().clone()
     }
 
     /// Its exit status, if it has ended.
@@ -515,9 +508,7 @@ fn keep(pipe: impl Read, kept: &Mutex<String>) {
     let mut pipe = BufReader::new(pipe);
     let mut line = Vec::new();
     while let Ok(1..) = pipe.read_until(b'\n', &mut line) {
-        kept.lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .push_str(&String::from_utf8_lossy(&line));
+        kept.lock().push_str(&String::from_utf8_lossy(&line));
         line.clear();
     }
 }

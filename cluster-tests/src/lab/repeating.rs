@@ -1,9 +1,11 @@
 //! A client that repeats one step on its own thread, while the test injects faults.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::cadence::Cadence;
 
@@ -37,10 +39,7 @@ impl<T: Send + 'static> Repeating<T> {
                 let mut cadence = Cadence::every(period);
                 cadence.tick();
                 let results = step();
-                kept.results
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner)
-                    .extend(results);
+                kept.results.lock().extend(results);
                 cadence.tick();
             }
         });
@@ -63,7 +62,7 @@ impl<T: Send + 'static> Repeating<T> {
     /// Examines the results so far, oldest first.
     pub fn look<R>(&self, look: impl FnOnce(&[T]) -> R) -> R {
         let results = self.shared.results.lock();
-        look(&results.unwrap_or_else(PoisonError::into_inner))
+        look(&results)
     }
 }
 

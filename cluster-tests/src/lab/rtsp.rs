@@ -5,8 +5,10 @@
 
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::cadence::Cadence;
 use super::feed::tags;
@@ -51,10 +53,6 @@ const FRAME_MS: u32 = 40;
 /// The frame with which a session begins.
 const FIRST_FRAME: usize = 15;
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl RtspCamera {
     /// `script` is given the first segment of a connection's path, and the number of earlier sessions of that path.
     ///
@@ -78,7 +76,8 @@ impl RtspCamera {
     /// How many requests such as `PLAY door` it has had.
     #[must_use]
     pub fn count(&self, request: &str) -> usize {
-        lock(&self.requests)
+        self.requests
+            .lock()
             .iter()
             .filter(|it| *it == request)
             .count()
@@ -141,11 +140,12 @@ fn serve(
                 words.next().unwrap_or_default(),
             );
             let path = url.split(['/', '?']).nth(3).unwrap_or_default();
-            let played = lock(requests)
+            let played = requests
+                .lock()
                 .iter()
                 .filter(|it| **it == format!("PLAY {path}"))
                 .count();
-            lock(requests).push(format!("{method} {path}"));
+            requests.lock().push(format!("{method} {path}"));
             let script = script.get_or_insert_with(|| scripts(path, played)).clone();
             let session = "200 OK\r\nSession: 1234;timeout=4";
             let (status, body) = match (method, &script.redirect) {
@@ -166,7 +166,7 @@ fn serve(
             let response = format!(
                 "RTSP/1.0 {status}\r\nCSeq: {number}\r\nContent-Length: {len}\r\n\r\n{body}"
             );
-            if lock(out).write_all(response.as_bytes()).is_err() || method == "TEARDOWN" {
+            if out.lock().write_all(response.as_bytes()).is_err() || method == "TEARDOWN" {
                 break;
             }
             if method == "PLAY" {
@@ -243,7 +243,7 @@ fn play(out: &Mutex<TcpStream>, script: &Script, pictures: &[Picture]) -> io::Re
         if script.audio.is_some() && !has_come(script.audio_ends) {
             add(1, false, &[[0xa0; 8], [0x20; 8]].concat().repeat(20));
         }
-        lock(out).write_all(&bytes)?;
+        out.lock().write_all(&bytes)?;
         cadence.tick();
     }
     Ok(())

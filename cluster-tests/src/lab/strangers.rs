@@ -201,14 +201,12 @@ impl Mangler {
             socket.set_read_timeout(Some(Duration::from_millis(100)))?;
         }
         let (near_in, far_out) = (near.try_clone()?, far.try_clone()?);
-        let client = Arc::new(std::sync::Mutex::new(None));
+        let client = Arc::new(parking_lot::Mutex::new(None));
         let (known, stopped, change) = (client.clone(), stop.clone(), more.clone());
         let up = std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 if let Ok((len, from)) = near_in.recv_from(&mut buffer) {
-                    if let Ok(mut known) = known.lock() {
-                        *known = Some(from);
-                    }
+                    *known.lock() = Some(from);
                     for datagram in change(&buffer[..len]) {
                         let _lost = far_out.send(&datagram);
                     }
@@ -221,7 +219,7 @@ impl Mangler {
         let down = std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 if let Ok(len) = far.recv(&mut buffer)
-                    && let Some(to) = client.lock().ok().and_then(|known| *known)
+                    && let Some(to) = { *client.lock() }
                 {
                     for datagram in more(&buffer[..len]) {
                         let _lost = near.send_to(&datagram, to);

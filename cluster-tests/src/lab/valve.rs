@@ -2,10 +2,11 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::net::sockopt::set_socket_recv_buffer_size;
 
 use super::cadence::Cadence;
@@ -100,7 +101,7 @@ impl Valve {
 
     /// Applies to all connections, within 50 ms.
     pub fn set(&self, flow: Flow) {
-        *self.flow.lock().unwrap_or_else(PoisonError::into_inner) = flow;
+        *self.flow.lock() = flow;
     }
 }
 
@@ -113,7 +114,7 @@ fn pass(
     from.set_read_timeout(Some(TICK))?;
     let (mut buffer, mut cadence) = (vec![0; BUFFER], None);
     loop {
-        let flow = *flow.lock().unwrap_or_else(PoisonError::into_inner);
+        let flow = *flow.lock();
         let length = match flow {
             Flow::Closed => return Ok(()),
             Flow::Open => BUFFER,

@@ -1,6 +1,7 @@
 //! Rules of the architecture: which crate may depend on which, what pure crates must not depend
 //! on, imports between modules, and conventions of the source tree.
 
+mod building;
 mod compat;
 mod permitted;
 
@@ -15,7 +16,7 @@ use self::permitted::PERMITTED;
 /// The system that dependencies are looked at for.
 const PLATFORM: &str = "x86_64-unknown-linux-gnu";
 
-/// The crates under proto/ that may depend on crates with I/O. `api` needs only the messages of `fabric`.
+/// The crates under proto/ that may depend on crates with I/O. `api` needs only tonic's status codes.
 const PROTO_WITH_IO: &[&str] = &["api", "fabric"];
 
 /// What no other crate under proto/ may depend on, directly or not: sockets, runtimes, clocks,
@@ -44,6 +45,7 @@ const IMPURE_EXCEPTIONS: &[(&str, &[&str])] = &[
     // runs bit by bit.
     ("consensus", &["rand", "getrandom"]),
     ("member", &["rand", "getrandom"]),
+    ("sim", &["rand", "getrandom"]),
 ];
 
 /// Third-party crates that only one of ours may depend on.
@@ -60,6 +62,16 @@ const WRAPPED: &[(&str, &str)] = &[
 /// Crates that need more than a Rust toolchain. Nothing may depend on them.
 const BANNED: &[&str] = &["aws-lc-rs", "aws-lc-sys", "openssl-sys", "native-tls"];
 
+/// Crates that count as one module in the rule against cycles, because their files are parts of one mechanism.
+const ONE_MODULE: &[&str] = &[
+    "cli-bench",
+    "edge-http",
+    "edge-jobs",
+    "edge-session",
+    "origin-raft",
+    "origin-recorder",
+];
+
 /// Names that do not say what a file is for.
 const VAGUE_NAMES: &[&str] = &[
     "util", "utils", "common", "helper", "helpers", "manager", "managers", "misc", "types",
@@ -72,7 +84,11 @@ const LINES_MAX: usize = 700;
 fn crates_depend_only_on_permitted_crates() {
     let known: BTreeMap<_, _> = PERMITTED.iter().copied().collect();
     let mut wrong = Vec::new();
-    for (name, uses) in our_dependencies() {
+    // The crate `features` has no code.
+    for (name, uses) in our_dependencies()
+        .into_iter()
+        .filter(|it| it.0 != "features")
+    {
         match known.get(name.as_str()) {
             None => wrong.push(format!("{name} is not in PERMITTED")),
             Some(may) => wrong.extend(
@@ -94,23 +110,20 @@ fn permitted_dependencies_have_no_cycle_and_keep_edge_and_origin_apart() {
             "{name} may depend on a crate that is listed after it"
         );
     }
-    let uses = |name| {
-        PERMITTED
-            .iter()
-            .find(|(crate_, _)| *crate_ == name)
-            .unwrap()
-            .1
-    };
-    assert!(!uses("edge").contains(&"origin"));
-    assert!(!uses("origin").contains(&"edge"));
+    for (name, uses) in PERMITTED {
+        for (role, other) in [("edge", "origin"), ("origin", "edge")] {
+            let is_mixed = name.starts_with(role) && uses.iter().any(|it| it.starts_with(other));
+            assert!(!is_mixed, "{name} may depend on a crate of the {other}");
+        }
+    }
 }
 
 #[test]
 fn pure_crates_have_no_sockets_clocks_or_ambient_randomness() {
     let mut wrong = Vec::new();
     for (id, name) in ours() {
-        let pure = folder_of(&id).starts_with(root().join("proto"))
-            && !PROTO_WITH_IO.contains(&name.as_str());
+        let is_proto = folder_of(&id).starts_with(root().join("proto"));
+        let pure = is_proto && !PROTO_WITH_IO.contains(&name.as_str()) || name == "sim";
         if pure {
             let reached = reached_from(&id);
             let excused = IMPURE_EXCEPTIONS
@@ -169,13 +182,20 @@ fn crates_inherit_lints_versions_and_metadata_from_the_workspace() {
             });
             value.and_then(toml::Value::as_bool) == Some(true)
         };
-        assert!(inherits("lints", ""), "{name} does not inherit the lints");
+        // The inherited lints forbid unsafe code.
+        assert!(
+            inherits("lints", "") || name == "node-allocator",
+            "{name} does not inherit the lints"
+        );
         for key in ["version", "edition", "rust-version", "license", "publish"] {
             assert!(inherits("package", key), "{name} does not inherit {key}");
         }
         let folder = folder_of(&id);
-        let folder = folder.file_name().unwrap().to_str().unwrap();
-        assert_eq!(name, folder, "a crate is named after its folder");
+        let (parent, folder) = (name_of(folder.parent().unwrap()), name_of(&folder));
+        assert!(
+            name == folder || name == format!("{parent}-{folder}"),
+            "{name} is not named after its folder"
+        );
         for table in ["dependencies", "dev-dependencies", "build-dependencies"] {
             for (dependency, value) in manifest
                 .get(table)
@@ -204,6 +224,9 @@ fn crates_inherit_lints_versions_and_metadata_from_the_workspace() {
 fn imports_between_modules_have_no_cycles() {
     let mut cycles = Vec::new();
     for (id, name) in ours() {
+        if ONE_MODULE.contains(&name.as_str()) {
+            continue;
+        }
         let imports = module_imports(&folder_of(&id).join("src"));
         let reach = |start: &String| {
             let mut reached = BTreeSet::new();

@@ -3,8 +3,8 @@
 //! A cell of the matrix is one [fault](faults). It starts three origins and two edges on their own hosts, runs a
 //! [workload] that uses everything at once, injects the fault, and runs the [checks] of each guarantee.
 //!
-//! `SELVAGE_GUARANTEES` selects the cells: `all`, or parts of their names such as `freeze,disk`. Without it, a fixed seed
-//! selects two. The logs and the object history of a failed cell are kept in `target/guarantees`.
+//! `SELVAGE_GUARANTEES` selects the cells: `all`, or parts of their names such as `freeze,disk`. Without it,
+//! `SELVAGE_GUARANTEES_SEED` selects two; CI takes that seed from the commit's hash. The logs and the object history of a failed cell are kept in `target/guarantees`.
 #![allow(clippy::print_stdout, reason = "the table is the result")]
 
 mod cell;
@@ -16,9 +16,9 @@ mod workload;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::dice::Dice;
 
 use self::cell::Outcome;
@@ -26,7 +26,9 @@ use self::checks::GUARANTEES;
 use self::faults::{CELLS, Cell};
 
 /// Selects the cells of the short run, and determines what the writers of shared objects do.
-const SEED: u64 = 156;
+fn seed() -> u64 {
+    std::env::var("SELVAGE_GUARANTEES_SEED").map_or(156, |it| it.parse().unwrap())
+}
 
 /// The number of cells in the short run.
 const SELECTED: usize = 2;
@@ -61,7 +63,7 @@ fn selected() -> Vec<&'static Cell> {
         Ok("all") => {}
         Ok(parts) => cells.retain(|cell| parts.split(',').any(|part| cell.name.contains(part))),
         Err(_) => {
-            Dice::new(SEED, 0).shuffle(&mut cells);
+            Dice::new(seed(), 0).shuffle(&mut cells);
             cells.truncate(SELECTED);
         }
     }
@@ -79,7 +81,7 @@ struct Row {
 
 fn run_all(cells: &[&'static Cell]) -> Vec<Row> {
     let (waiting, rows) = (Mutex::new(cells.iter()), Mutex::new(Vec::new()));
-    let next = || waiting.lock().unwrap().next().copied();
+    let next = || waiting.lock().next().copied();
     std::thread::scope(|scope| {
         for _ in 0..PARALLEL {
             scope.spawn(|| {
@@ -87,10 +89,10 @@ fn run_all(cells: &[&'static Cell]) -> Vec<Row> {
                     let started = Instant::now();
                     // A lab moves its thread to another host, and a panic must end only this cell.
                     let thread = std::thread::Builder::new().name(cell.name.to_owned());
-                    let thread = thread.spawn(|| cell::run(cell, SEED)).unwrap();
+                    let thread = thread.spawn(|| cell::run(cell, seed())).unwrap();
                     let outcomes = thread.join().ok();
                     let took = started.elapsed();
-                    rows.lock().unwrap().push(Row {
+                    rows.lock().push(Row {
                         cell,
                         outcomes,
                         took,
@@ -99,7 +101,7 @@ fn run_all(cells: &[&'static Cell]) -> Vec<Row> {
             });
         }
     });
-    let mut rows = rows.into_inner().unwrap();
+    let mut rows = rows.into_inner();
     rows.sort_by_key(|row| CELLS.iter().position(|cell| cell.name == row.cell.name));
     rows
 }

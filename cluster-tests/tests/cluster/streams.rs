@@ -3,7 +3,6 @@
 mod audience;
 mod claims;
 mod corner_cases;
-mod costs;
 mod encoders;
 mod failover;
 mod fidelity;

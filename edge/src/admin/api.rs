@@ -4,7 +4,6 @@
 //! * A kick closes the edge's own clients first, which also works without an origin.
 //! * Without an origin, the edge lists its own.
 
-
 use std::sync::Arc;
 
 use api::problems::Known;
@@ -14,9 +13,9 @@ use node::admin::{Api, ApiCall, ApiReply};
 use node::problems::Problems;
 
 use super::status::Operators;
-use crate::cluster::channels::Channels;
-use crate::cluster::library::Library;
-use crate::cluster::operate::{self, CALL_TIMEOUT, DEPLOY_TIMEOUT, Origin};
+use edge_cluster::channels::Channels;
+use edge_cluster::library::Library;
+use edge_cluster::operate::{self, CALL_TIMEOUT, DEPLOY_TIMEOUT, Origin};
 
 /// The parts of an edge that the API uses. Clones are the same.
 #[derive(Clone)]

@@ -21,9 +21,9 @@ use tonic::Streaming;
 use tonic::transport::Channel;
 use tracing::{Level, debug, warn};
 
-use crate::access::Gate;
 use crate::admin::status::{Status, ToOrigin};
-use crate::cluster::link::LinkSetup;
+use edge_access::Gate;
+use edge_cluster::link::LinkSetup;
 
 const RECONNECT: Reconnect = Reconnect {
     link: "keys and bans",

@@ -22,19 +22,19 @@ use tokio::time::MissedTickBehavior;
 
 pub(crate) use self::clients::Witness;
 pub(crate) use self::decisions::ToOrigin;
-use crate::access::Gate;
-use crate::cluster::peers::{self, GroupCounts};
-use crate::cluster::streams::Reachable;
-use crate::http::Web;
-use crate::ingest::Ingests;
-use crate::jobs::exchange::Exchanges;
-use crate::jobs::worker::Running;
-use crate::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
-use crate::observe::metrics::{EdgeMetrics, Share, Totals};
-use crate::observe::trace::Request;
-use crate::runtime::mailbox::Shards;
-use crate::session::shard::Query;
-use crate::transport::permits::Permits;
+use edge_access::Gate;
+use edge_cluster::peers::{self, GroupCounts};
+use edge_cluster::streams::Reachable;
+use edge_config::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
+use edge_http::Web;
+use edge_ingest::Ingests;
+use edge_jobs::exchange::Exchanges;
+use edge_jobs::worker::Running;
+use edge_observe::metrics::{EdgeMetrics, Share, Totals};
+use edge_observe::trace::Request;
+use edge_runtime::mailbox::Shards;
+use edge_session::shard::Query;
+use edge_transport::permits::Permits;
 
 /// Answers questions about a running edge. Clones are the same.
 #[derive(Clone)]

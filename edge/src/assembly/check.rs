@@ -4,10 +4,10 @@ use node::check::Findings;
 use node::failure::Failure;
 
 use super::{BuildError, sockets};
-use crate::access::Gate;
-use crate::cluster::apps;
-use crate::config::{Config, load_exchanges};
-use crate::http::{PageSettings, PlayerLibraries};
+use edge_access::Gate;
+use edge_cluster::apps;
+use edge_config::{Config, load_exchanges};
+use edge_http::{PageSettings, PlayerLibraries};
 
 /// Reads the certificates, secrets and other files that a configuration names, and tries its ports and FFmpeg.
 ///
@@ -51,7 +51,7 @@ pub async fn check(config: &Config, findings: &mut Findings) -> Result<(), Failu
     if config.jobs.worker && needs_ffmpeg {
         findings
             .errors
-            .extend(crate::jobs::check_ffmpeg(&config.jobs).await.err());
+            .extend(edge_jobs::check_ffmpeg(&config.jobs).await.err());
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use node::shutdown::Drain;
 use tracing::{info, warn};
 
 use super::{Edge, Origins, check};
-use crate::config::Config;
+use edge_config::Config;
 
 /// Flags override variables, which override the file.
 #[derive(Clone, Debug, Default, clap::Args)]

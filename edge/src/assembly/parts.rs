@@ -17,32 +17,32 @@ use tracing::warn;
 
 use super::BuildError;
 use super::sockets::Udp;
-use crate::access::Gate;
 use crate::admin::decisions::Decisions;
 use crate::admin::status::{Status, Witness};
-use crate::cluster::apps::{self, Apps};
-use crate::cluster::link::{LinkSetup, name_check};
-use crate::cluster::origins::{Origins, Problems};
-use crate::cluster::peers::{self, Peers};
-use crate::cluster::replica;
-use crate::cluster::streams::{self, Reachable};
-use crate::config::Config;
-use crate::egress::Recordings;
-use crate::egress::viewers;
-use crate::http::Routes;
-use crate::http::Web;
-use crate::ingest::{self, Ingests};
-use crate::observe::metrics::EdgeMetrics;
-use crate::observe::trace;
-use crate::runtime::mailbox::Shards;
-use crate::runtime::rates::AddressRate;
-use crate::session::context;
-use crate::session::shard::{self, Inbox, ShardHandle, ToShard};
-use crate::session::srt;
-use crate::transport::PagePipe;
-use crate::transport::permits::Permits;
-use crate::transport::rtmfp::{self, Forwarding};
-use crate::transport::udp::Port;
+use edge_access::Gate;
+use edge_cluster::apps::{self, Apps};
+use edge_cluster::link::{LinkSetup, name_check};
+use edge_cluster::origins::{Origins, Problems};
+use edge_cluster::peers::{self, Peers};
+use edge_cluster::replica;
+use edge_cluster::streams::{self, Reachable};
+use edge_config::Config;
+use edge_egress::Recordings;
+use edge_egress::viewers;
+use edge_http::Routes;
+use edge_http::Web;
+use edge_ingest::{self as ingest, Ingests};
+use edge_observe::metrics::EdgeMetrics;
+use edge_observe::trace;
+use edge_runtime::mailbox::Shards;
+use edge_runtime::rates::AddressRate;
+use edge_session::context;
+use edge_session::shard::{self, Inbox, ShardHandle, ToShard};
+use edge_session::srt;
+use edge_transport::PagePipe;
+use edge_transport::permits::Permits;
+use edge_transport::rtmfp::{self, Forwarding};
+use edge_transport::udp::Port;
 
 /// How long shards may take to close their clients.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -178,7 +178,7 @@ impl Parts {
                 web.readers.clone(),
             )
         });
-        let (ice, strays) = crate::transport::ice::Ice::new();
+        let (ice, strays) = edge_transport::ice::Ice::new();
         let (sessions, senders) = (web.webrtc.clone(), web.senders.clone());
         let webrtc = sessions.as_ref().map(|sessions| {
             let shards = shards.clone();
@@ -188,7 +188,7 @@ impl Parts {
                 }
             });
             let readers = web.webrtc_readers.clone();
-            crate::session::webrtc::Shared::new(
+            edge_session::webrtc::Shared::new(
                 &config,
                 ice,
                 permits.clone(),
@@ -268,7 +268,7 @@ impl Parts {
         let decisions = Decisions::new(link.clone(), gate.clone(), status.clone(), requests);
         tasks.spawn(node::task::boxed(decisions.run(addresses.clone())));
 
-        let others = sessions.as_ref().map(crate::http::Sessions::serve_others);
+        let others = sessions.as_ref().map(edge_http::Sessions::serve_others);
         tasks.spawn(node::task::boxed(tunnels.run(
             link.clone(),
             addresses.clone(),
@@ -427,7 +427,7 @@ fn client_settings(
     seed: u64,
     pass: Arc<Secret>,
     door: Option<SocketAddr>,
-    following: &crate::cluster::origins::Following,
+    following: &edge_cluster::origins::Following,
 ) -> context::Settings {
     let Services {
         gate,

@@ -11,9 +11,9 @@ use tokio_rustls::TlsAcceptor;
 use tracing::warn;
 
 use super::BuildError;
-use crate::config::Config;
-use crate::limits::ACCEPT_QUEUE;
-use crate::transport::udp::Port;
+use edge_config::Config;
+use edge_config::limits::ACCEPT_QUEUE;
+use edge_transport::udp::Port;
 
 /// How often certificate files are checked for changes.
 const CERTIFICATE_CHECK: Duration = Duration::from_secs(5);

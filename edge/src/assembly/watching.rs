@@ -12,13 +12,13 @@ use node::tls::Identity;
 use problems::Code;
 use tokio::sync::watch;
 
-use crate::access::Gate;
-use crate::cluster::channels::Channels;
-use crate::cluster::origins::Following;
-use crate::cluster::streams;
-use crate::config::Config;
-use crate::jobs::worker::Running;
-use crate::observe::publishes::Publishes;
+use edge_access::Gate;
+use edge_cluster::channels::Channels;
+use edge_cluster::origins::Following;
+use edge_cluster::streams;
+use edge_config::Config;
+use edge_jobs::worker::Running;
+use edge_observe::publishes::Publishes;
 
 /// The keys that take effect without a restart.
 const RELOADED: &[&str] = &[

@@ -2,13 +2,14 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::api::Role;
@@ -75,7 +76,7 @@ impl Guard {
         };
         let given = bearer(request).ok_or(Refusal::NoToken)?;
         let (client, now) = (client(request), Instant::now());
-        let mut guessers = self.guessers.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut guessers = self.guessers.lock();
         let until = guessers.get(&client).map_or(now, |until| now.max(*until));
         let is_limited = until > now + ADMIN_GUESS_INTERVAL * (ADMIN_GUESS_BURST - 1);
         // A short token is not compared then, or the status would still tell right from wrong. A long one is, so that a

@@ -1,8 +1,9 @@
 //! Tracks whether a connection waits for its client, and since when.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 /// The state of one connection, shared by its socket, its requests and its listener.
@@ -52,7 +53,7 @@ impl Activity {
     }
 
     pub(super) fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(super) fn begin(self: &Arc<Self>) -> Work {

@@ -7,8 +7,9 @@ use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::str::FromStr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 
@@ -184,17 +185,13 @@ impl Accept for Server {
     }
 
     fn accept(&self, io: DuplexStream) -> Pin<Box<dyn Future<Output = bool> + Send + '_>> {
-        let server = self
-            .dials
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone();
+        let server = self.dials.lock().clone();
         Box::pin(async move { server.send(io).await.is_ok() })
     }
 
     fn listen(&self) -> DuplexListener {
         let (sender, dials) = mpsc::channel(limits::ACCEPTED_WAITING);
-        *self.dials.lock().unwrap_or_else(PoisonError::into_inner) = sender;
+        *self.dials.lock() = sender;
         DuplexListener {
             dials,
             desk: self.desk.clone(),

@@ -1,8 +1,9 @@
 //! Calls within one process that pass their messages as they are, without gRPC. Their payloads are shared, not copied.
 
 use std::any::Any;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -25,7 +26,7 @@ impl Desk {
         &self,
     ) -> mpsc::UnboundedReceiver<Call<Request, Response>> {
         let (sender, calls) = mpsc::unbounded_channel();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(sender));
+        *self.0.lock() = Some(Box::new(sender));
         calls
     }
 }
@@ -39,7 +40,7 @@ impl super::Duplex {
         &self,
         requests: mpsc::Receiver<Request>,
     ) -> Result<mpsc::Receiver<Result<Response, Status>>, mpsc::Receiver<Request>> {
-        let desk = self.desk().0.lock().unwrap_or_else(PoisonError::into_inner);
+        let desk = self.desk().0.lock();
         let Some(server) = desk
             .as_ref()
             .and_then(|it| it.downcast_ref::<mpsc::UnboundedSender<Call<Request, Response>>>())

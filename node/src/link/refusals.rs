@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::SocketAddr;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::{Address, Mismatch, handshake};
@@ -58,7 +58,7 @@ pub(super) fn log(peer: Option<SocketAddr>, reason: &str) {
 
 fn is_new(peer: String, reason: &str) -> bool {
     let (key, now) = ((peer, reason.to_owned()), Instant::now());
-    let mut warned = WARNED.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut warned = WARNED.lock();
     warned.retain(|_, at| now.duration_since(*at) < REFUSALS_QUIET);
     let is_new = warned.len() < REFUSALS_LOGGED && !warned.contains_key(&key);
     if is_new {

@@ -5,8 +5,8 @@
 //! it ends; then the next stream takes its place. The streams are read at each scrape.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::{Counter, Counters, Gauge, Gauges, Metrics, level};
@@ -111,7 +111,7 @@ impl<const N: usize> PerStream<N> {
 
     /// Updates the metrics to these streams, which are all that exist.
     pub fn show(&self, present: &BTreeMap<Named, [u64; N]>) {
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut shown = self.shown.lock();
         for gone in shown.extract_if(.., |named| !present.contains_key(named)) {
             for metric in &self.per_stream {
                 // It exists, or it was never set.

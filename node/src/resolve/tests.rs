@@ -1,6 +1,6 @@
 use std::collections::VecDeque;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::*;
@@ -25,7 +25,7 @@ fn answers(answers: &[Result<&[&str], io::ErrorKind>]) -> LookUp {
     let answers = Mutex::new(answers);
     Arc::new(move |host, port| {
         assert_eq!((host.as_str(), port), ("origin", 4000));
-        let answer = answers.lock().unwrap().pop_front();
+        let answer = answers.lock().pop_front();
         Box::pin(async move {
             match answer {
                 Some(answer) => answer,
@@ -121,7 +121,7 @@ async fn a_failed_an_empty_and_a_late_answer_change_nothing_and_are_soon_repeate
     let look_up: LookUp = Arc::new({
         let asked = Arc::clone(&asked);
         move |host, port| {
-            asked.lock().unwrap().push(start.elapsed().as_secs());
+            asked.lock().push(start.elapsed().as_secs());
             inner(host, port)
         }
     });
@@ -137,7 +137,7 @@ async fn a_failed_an_empty_and_a_late_answer_change_nothing_and_are_soon_repeate
     assert_eq!(texts(&known.borrow_and_update()), ["10.0.0.2:4000"]);
     // The fifth look-up is never answered; the sixth follows its time limit.
     tokio::time::sleep(Duration::from_secs(9)).await;
-    assert_eq!(*asked.lock().unwrap(), [0, 5, 6, 7, 12, 15]);
+    assert_eq!(*asked.lock(), [0, 5, 6, 7, 12, 15]);
     assert_eq!(texts(&known.borrow()), ["10.0.0.2:4000"]);
     assert!(!known.has_changed().unwrap());
 }

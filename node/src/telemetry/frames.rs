@@ -17,13 +17,10 @@ use opentelemetry::trace::{
 };
 use opentelemetry_sdk::trace::{Sampler, SamplingResult, SdkTracer, ShouldSample, Span};
 
-use super::phase::{Always, SpanPlace, tracer};
+use super::phase::{Always, SpanPlace, context_of, place_of, tracer};
 
+pub use model::trace::Passing;
 pub use opentelemetry::KeyValue;
-
-/// How far another machine's clock may be ahead. A later time comes from a broken clock or an
-/// attacker, and would shift all later spans of the trace.
-const SKEW_MAX_MICROS: u64 = 60_000_000;
 
 /// The name of a frame's first span.
 pub const ROOT: &str = "frame";
@@ -46,17 +43,6 @@ fn at(micros: u64) -> SystemTime {
 #[derive(Debug)]
 pub struct Root(Span);
 
-/// A traced frame between two hops.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Passing {
-    /// The span of the hop before.
-    pub parent: SpanPlace,
-    /// When its first byte was read from the publisher.
-    pub read_micros: u64,
-    /// When the hop before ended, and the next span begins.
-    pub until_micros: u64,
-}
-
 impl Root {
     /// Begins a trace with a frame that was read at `micros`. `links` are spans that it follows
     /// from. `None` if traces are not recorded.
@@ -75,7 +61,7 @@ impl Root {
         links: impl IntoIterator<Item = SpanPlace>,
     ) -> Option<Self> {
         let links = links.into_iter().filter_map(SpanPlace::sampled);
-        let links = links.map(|to| Link::with_context(to.context()));
+        let links = links.map(|to| Link::with_context(context_of(to)));
         let span = SpanBuilder::from_name(ROOT)
             .with_kind(SpanKind::Internal)
             .with_start_time(at(micros))
@@ -87,7 +73,7 @@ impl Root {
 
     /// Its context, for the spans below it.
     pub fn place(&self) -> SpanPlace {
-        SpanPlace::of(self.0.span_context())
+        place_of(self.0.span_context())
     }
 
     /// Ends it.
@@ -123,57 +109,34 @@ fn hop_by(
     attributes: Vec<KeyValue>,
     outcome: Outcome,
 ) -> SpanPlace {
-    let parent = Context::new().with_remote_span_context(parent.context());
+    let parent = Context::new().with_remote_span_context(context_of(parent));
     let mut builder = SpanBuilder::from_name(name)
         .with_kind(SpanKind::Internal)
         .with_start_time(at(from))
         .with_attributes(attributes);
     if let Outcome::Again(before) = outcome {
-        builder = builder.with_links(vec![Link::with_context(before.context())]);
+        builder = builder.with_links(vec![Link::with_context(context_of(before))]);
     }
     let mut span = builder.start_with_context(tracer, &parent);
     if let Outcome::Failed(why) = outcome {
         span.set_status(Status::error(why));
     }
     span.end_with_timestamp(at(to.max(from)));
-    SpanPlace::of(span.span_context())
+    place_of(span.span_context())
 }
 
-impl Passing {
-    /// Reads the trace of a frame that arrived from another process at `now`. `None` if the trace
-    /// is not recorded, or if the times are invalid.
-    pub fn received(traceparent: &str, times: (u64, u64), now: u64) -> Option<Self> {
-        let (read_micros, until_micros) = times;
-        let likely = read_micros <= until_micros && until_micros <= now + SKEW_MAX_MICROS;
-        let parent = SpanPlace::parse(traceparent.as_bytes()).filter(|_| likely)?;
-        Some(Self {
-            parent: parent.sampled()?,
-            read_micros,
-            until_micros,
-        })
-    }
+/// Ends a frame's hop now, makes its span, and begins the next hop.
+pub fn pass(passing: &mut Passing, name: &'static str, now: u64, attributes: Vec<KeyValue>) {
+    let (parent, times) = (passing.parent, passing.until(now));
+    passing.parent = hop(parent, name, times, attributes, Outcome::Done).unwrap_or(parent);
+}
 
-    /// Ends a hop now, makes its span, and begins the next one.
-    pub fn pass(&mut self, name: &'static str, now: u64, attributes: Vec<KeyValue>) {
-        let times = self.until(now);
-        self.parent =
-            hop(self.parent, name, times, attributes, Outcome::Done).unwrap_or(self.parent);
-    }
-
-    /// Makes the span above all that happens to the frame on its way to one edge, and returns its
-    /// context. The edge is in its name, because lists of spans show no attributes.
-    pub fn branch(&self, edge: &str, now: u64) -> SpanPlace {
-        let (name, times) = (format!("frame.to {edge}"), (self.until_micros, now));
-        let attributes = vec![KeyValue::new("selvage.edge", edge.to_owned())];
-        hop(self.parent, name, times, attributes, Outcome::Done).unwrap_or(self.parent)
-    }
-
-    /// The times of a hop that ends now.
-    fn until(&mut self, now: u64) -> (u64, u64) {
-        let from = self.until_micros;
-        self.until_micros = now.max(from);
-        (from, self.until_micros)
-    }
+/// Makes the span above all that happens to a frame on its way to one edge, and returns its
+/// context. The edge is in the span's name, because lists of spans show no attributes.
+pub fn branch(passing: &Passing, edge: &str, now: u64) -> SpanPlace {
+    let (name, times) = (format!("frame.to {edge}"), (passing.until_micros, now));
+    let attributes = vec![KeyValue::new("selvage.edge", edge.to_owned())];
+    hop(passing.parent, name, times, attributes, Outcome::Done).unwrap_or(passing.parent)
 }
 
 /// How a hop ended.
@@ -221,19 +184,6 @@ mod tests {
     const PARENT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
     #[test]
-    fn unsampled_frames_and_invalid_times_are_ignored() {
-        let received = |text: &str, times| Passing::received(text, times, 2_000);
-        assert!(received(PARENT, (1_000, 1_500)).is_some());
-        assert_eq!(received(PARENT, (1_600, 1_500)), None);
-        assert_eq!(received(PARENT, (1_000, 3_000 + SKEW_MAX_MICROS)), None);
-        assert_eq!(
-            received(&PARENT.replace("-01", "-00"), (1_000, 1_500)),
-            None
-        );
-        assert_eq!(received("", (1_000, 1_500)), None);
-    }
-
-    #[test]
     fn hops_join_without_a_gap_also_where_clocks_disagree() {
         let exporter = InMemorySpanExporter::default();
         let provider = SdkTracerProvider::builder()
@@ -271,7 +221,7 @@ mod tests {
         let names: Vec<_> = spans.iter().map(|span| span.name.as_ref()).collect();
         assert_eq!(names, ["a", "b", "c", "d", "frame"]);
         let (hops, frame) = (&spans[..4], &spans[4]);
-        assert_eq!(SpanPlace::of(&frame.links.links[0].span_context), before);
+        assert_eq!(place_of(&frame.links.links[0].span_context), before);
         let (mut until, mut parent) = (frame.start_time, frame.span_context.span_id());
         for hop in hops {
             assert_eq!(hop.start_time, until, "{}", hop.name);

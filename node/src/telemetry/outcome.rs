@@ -1,11 +1,11 @@
 //! Reports a collector that takes no spans as a problem.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter};
+use parking_lot::{Mutex, MutexGuard};
 use problems::{Code, Inspection};
 
 use super::{Kind, Phase};
@@ -13,7 +13,7 @@ use super::{Kind, Phase};
 /// The error of the last export. A process has one exporter.
 fn last_error() -> MutexGuard<'static, Option<String>> {
     static ERROR: Mutex<Option<String>> = Mutex::new(None);
-    ERROR.lock().unwrap_or_else(PoisonError::into_inner)
+    ERROR.lock()
 }
 
 /// Wraps the OTLP exporter, and stores the result of each export for [`probe`].

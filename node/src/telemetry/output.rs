@@ -5,8 +5,10 @@
 
 use std::collections::VecDeque;
 use std::io::{self, Write};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 /// How long a thread waits for its line.
 const WAIT: Duration = Duration::from_millis(20);
@@ -49,10 +51,8 @@ impl Output {
 
     fn run(&self, mut sink: impl Write, report: impl Fn(u64)) {
         loop {
-            let waited = self
-                .queued
-                .wait_while(self.state(), |it| it.lines.is_empty());
-            let mut state = waited.unwrap_or_else(PoisonError::into_inner);
+            let mut state = self.state();
+            self.queued.wait_while(&mut state, |it| it.lines.is_empty());
             let line = state.lines.pop_front().unwrap_or_default();
             state.bytes -= line.len();
             drop(state);
@@ -82,14 +82,11 @@ impl Output {
     /// Waits until the queued lines are written, or for `timeout`.
     pub(super) fn drain(&self, timeout: Duration) {
         let is_busy = |it: &mut State| it.handled < it.queued;
-        drop(
-            self.handled
-                .wait_timeout_while(self.state(), timeout, is_busy),
-        );
+        (self.handled).wait_while_for(&mut self.state(), is_busy, timeout);
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
@@ -106,8 +103,7 @@ impl Write for &Output {
         let number = state.queued;
         self.queued.notify_one();
         let is_pending = |it: &mut State| !it.is_stalled && it.handled < number;
-        let waited = self.handled.wait_timeout_while(state, WAIT, is_pending);
-        let (mut state, wait) = waited.unwrap_or_else(PoisonError::into_inner);
+        let wait = self.handled.wait_while_for(&mut state, is_pending, WAIT);
         state.is_stalled |= wait.timed_out();
         Ok(line.len())
     }

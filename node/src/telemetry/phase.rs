@@ -19,104 +19,20 @@ use opentelemetry::trace::{
 use opentelemetry::{Context, KeyValue, Value};
 use opentelemetry_sdk::trace::{SdkTracer, Span};
 
+pub use model::trace::SpanPlace;
 pub use opentelemetry::trace::SpanKind as Kind;
 
-/// The context of a span: its trace and its own identifier.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub struct SpanPlace {
-    trace: TraceId,
-    span: SpanId,
-    sampled: bool,
+/// The context of a span of this process.
+pub(super) fn place_of(context: &SpanContext) -> SpanPlace {
+    let (trace, span) = (context.trace_id().to_bytes(), context.span_id().to_bytes());
+    SpanPlace::new(trace, span, context.is_sampled())
 }
 
-/// Length of a traceparent of version 00: `00-<32 digits>-<16 digits>-<2 digits>`.
-const TEXT_LEN: usize = 55;
-
-impl SpanPlace {
-    /// Parses a traceparent. `None` if it is invalid or not of version 00.
-    #[must_use]
-    pub fn parse(text: &[u8]) -> Option<Self> {
-        if text.len() != TEXT_LEN || text.get(..3)? != b"00-" {
-            return None;
-        }
-        if text.get(35)? != &b'-' || text.get(52)? != &b'-' {
-            return None;
-        }
-        let trace = TraceId::from_bytes(number(text.get(3..35)?)?);
-        let span = SpanId::from_bytes(number(text.get(36..52)?)?);
-        let [flags] = number(text.get(53..55)?)?;
-        (trace != TraceId::INVALID && span != SpanId::INVALID).then_some(Self {
-            trace,
-            span,
-            sampled: flags & 1 == 1,
-        })
-    }
-
-    /// The context as a traceparent.
-    #[must_use]
-    pub fn text(&self) -> String {
-        let flags = u8::from(self.sampled);
-        format!("00-{}-{}-{flags:02x}", self.trace, self.span)
-    }
-
-    /// Whether the trace is sampled.
-    #[must_use]
-    pub const fn is_sampled(&self) -> bool {
-        self.sampled
-    }
-
-    /// The context, if its trace is sampled.
-    #[must_use]
-    pub fn sampled(self) -> Option<Self> {
-        self.sampled.then_some(self)
-    }
-
-    /// The trace's number, as backends show it.
-    #[must_use]
-    pub fn trace_id(&self) -> String {
-        self.trace.to_string()
-    }
-
-    pub(super) fn of(context: &SpanContext) -> Self {
-        Self {
-            trace: context.trace_id(),
-            span: context.span_id(),
-            sampled: context.is_sampled(),
-        }
-    }
-
-    pub(super) fn context(self) -> SpanContext {
-        let flags = if self.sampled {
-            TraceFlags::SAMPLED
-        } else {
-            TraceFlags::default()
-        };
-        SpanContext::new(self.trace, self.span, flags, true, TraceState::NONE)
-    }
-}
-
-impl fmt::Debug for SpanPlace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text())
-    }
-}
-
-/// Lower-case hexadecimal digits, as specified.
-fn number<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let (pairs, rest) = digits.as_chunks::<2>();
-    if pairs.len() != N || !rest.is_empty() {
-        return None;
-    }
-    let mut number = [0; N];
-    for (byte, [high, low]) in number.iter_mut().zip(pairs) {
-        *byte = digit(*high)? << 4 | digit(*low)?;
-    }
-    Some(number)
+pub(super) fn context_of(place: SpanPlace) -> SpanContext {
+    let (trace, span) = place.identifiers();
+    let (trace, span) = (TraceId::from_bytes(trace), SpanId::from_bytes(span));
+    let flags = TraceFlags::default().with_sampled(place.is_sampled());
+    SpanContext::new(trace, span, flags, true, TraceState::NONE)
 }
 
 /// In the context of a root span, it tells the sampler to record the trace.
@@ -233,7 +149,7 @@ impl Phase {
         links: &[SpanPlace],
     ) -> Self {
         match (TRACER.get(), parent) {
-            (Some(tracer), Some(SpanPlace { sampled: true, .. })) => {
+            (Some(tracer), Some(place)) if place.is_sampled() => {
                 Self::begin(tracer, name, kind, parent, began, links)
             }
             (_, place) => Self { span: None, place },
@@ -252,21 +168,21 @@ impl Phase {
         if let Some(began) = began {
             builder = builder.with_start_time(began);
         }
-        let links = links.iter().filter(|place| place.sampled);
+        let links = links.iter().filter(|place| place.is_sampled());
         let links: Vec<_> = links
-            .map(|place| Link::new(place.context(), Vec::new(), 0))
+            .map(|place| Link::new(context_of(*place), Vec::new(), 0))
             .collect();
         if !links.is_empty() {
             builder = builder.with_links(links);
         }
         let context = parent.map_or_else(Context::new, |place| {
-            Context::new().with_remote_span_context(place.context())
+            Context::new().with_remote_span_context(context_of(place))
         });
         Self::started(tracer.build_with_context(builder, &context))
     }
 
     fn started(span: Span) -> Self {
-        let place = Some(SpanPlace::of(span.span_context()));
+        let place = Some(place_of(span.span_context()));
         Self {
             span: span.is_recording().then(|| Box::new(span)),
             place,
@@ -326,7 +242,7 @@ impl Phase {
     /// Links it to another span of any trace.
     pub fn link(&mut self, to: Option<SpanPlace>) {
         if let (Some(span), Some(to)) = (&mut self.span, to.and_then(SpanPlace::sampled)) {
-            span.add_link(to.context(), Vec::new());
+            span.add_link(context_of(to), Vec::new());
         }
     }
 
@@ -369,28 +285,6 @@ mod tests {
     const TEXT: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 
     #[test]
-    fn a_place_is_read_as_it_was_written_and_nothing_else_is_one() {
-        let place = SpanPlace::parse(TEXT.as_bytes()).unwrap();
-        assert_eq!(place.text(), TEXT);
-        assert!(place.is_sampled());
-        let off = TEXT.replace("-01", "-00");
-        assert!(!SpanPlace::parse(off.as_bytes()).unwrap().is_sampled());
-        for broken in [
-            String::new(),
-            TEXT.to_uppercase(),
-            format!("{TEXT}0"),
-            TEXT.replace("00-0a", "01-0a"),
-            TEXT.replace('-', "_"),
-            format!("00-{}-b7ad6b7169203331-01", "0".repeat(32)),
-            format!("00-0af7651916cd43dd8448eb211c80319c-{}-01", "0".repeat(16)),
-            TEXT.replace("-01", "-+1"),
-            "é".repeat(28),
-        ] {
-            assert_eq!(SpanPlace::parse(broken.as_bytes()), None, "{broken}");
-        }
-    }
-
-    #[test]
     fn phases_have_the_times_and_links_they_are_given() {
         let exporter = InMemorySpanExporter::default();
         let provider = SdkTracerProvider::builder()
@@ -428,8 +322,8 @@ mod tests {
         assert_eq!((span.start_time, span.end_time), (began, done));
         assert_eq!(span.links.len(), 1);
         assert_eq!(span.events.events[0].attributes[0].value, "hello".into());
-        assert_eq!(span.parent_span_id, parent.unwrap().span);
-        assert_eq!(span.span_context.span_id(), place.span);
+        assert_eq!(span.parent_span_id, context_of(parent.unwrap()).span_id());
+        assert_eq!(span.span_context.span_id(), context_of(place).span_id());
         assert_eq!(span.status, Status::error("broken"));
         assert_eq!(span.attributes[0].value, Value::I64(i64::MAX));
     }

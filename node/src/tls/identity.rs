@@ -2,10 +2,11 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use problems::renewal::Validity;
 use problems::{Code, Inspection};
 use rustls::client::ResolvesClientCert;
@@ -111,10 +112,7 @@ impl Identity {
 
     /// The certificate chain in PEM, for clients that shall trust it.
     pub fn certificate_pem(&self) -> String {
-        self.certificate_pem
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.certificate_pem.lock().clone()
     }
 
     /// Checks the files again. Reads them, so it must not run on the runtime's threads.
@@ -122,7 +120,7 @@ impl Identity {
         let Some(Source { files, seen, .. }) = &self.source else {
             return Reloaded::Unchanged;
         };
-        let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = seen.lock();
         let contents = match Contents::read(files) {
             Ok(contents) => contents,
             // This also happens while a file is being replaced.
@@ -153,11 +151,8 @@ impl Identity {
         };
         match read {
             Ok(pair) => {
-                *self.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(pair);
-                *self
-                    .certificate_pem
-                    .lock()
-                    .unwrap_or_else(PoisonError::into_inner) = certificate_pem;
+                *self.current.write() = Arc::new(pair);
+                *self.certificate_pem.lock() = certificate_pem;
                 Reloaded::Replaced
             }
             Err(_) if known => Reloaded::Unchanged,
@@ -180,14 +175,14 @@ impl Identity {
         if let Some(valid) = validity(&self.current()) {
             inspection.check_certificate(&file, valid.not_before, valid.not_after);
         }
-        if let Some(why) = &*refused.lock().unwrap_or_else(PoisonError::into_inner) {
+        if let Some(why) = &*refused.lock() {
             let cause = format!("The earlier certificate stays in use: {why}.");
             inspection.find_here(Code::ConfigNotApplied, &file, &cause);
         }
     }
 
     pub(super) fn current(&self) -> Arc<CertifiedKey> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.current.read())
     }
 }
 
@@ -207,7 +202,7 @@ impl Reload for Identity {
             ..
         }) = &self.source
         {
-            let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut refused = refused.lock();
             match &reloaded {
                 Reloaded::Unchanged => {}
                 Reloaded::Replaced => *refused = None,

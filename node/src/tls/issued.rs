@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
+use parking_lot::RwLock;
 use problems::renewal::Validity;
 use rustls::CertificateError;
 use rustls::pki_types::ServerName;
@@ -36,12 +37,12 @@ impl Issued {
             (Some(Ok(own)), Ok(name)) if own.verify_is_valid_for_subject_name(&name).is_ok() => {}
             _ => return Err(refused(CertificateError::NotValidForName)),
         }
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(pair));
+        *self.0.write() = Some(Arc::new(pair));
         Ok(validity)
     }
 
     fn current(&self) -> Option<Arc<CertifiedKey>> {
-        let current = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let current = self.0.read();
         current.clone()
     }
 }

@@ -2,9 +2,10 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, RwLock};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -110,7 +111,7 @@ impl Trust {
         let Some(Source { path, seen }) = &self.source else {
             return Reloaded::Unchanged;
         };
-        let mut seen = seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = seen.lock();
         let contents = match read(path) {
             Ok(contents) if contents == *seen => return Reloaded::Unchanged,
             Ok(contents) => contents,
@@ -127,7 +128,7 @@ impl Trust {
         *seen = contents;
         match parsed {
             Ok(verifiers) => {
-                *self.current.write().unwrap_or_else(PoisonError::into_inner) = verifiers;
+                *self.current.write() = verifiers;
                 Reloaded::Replaced
             }
             Err(error) => Reloaded::Kept(error),
@@ -141,10 +142,7 @@ impl Trust {
     }
 
     fn current(&self) -> Verifiers {
-        self.current
-            .read()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.current.read().clone()
     }
 }
 

@@ -14,15 +14,17 @@ use tonic::service::InterceptorLayer;
 use tower::util::MapResponseLayer;
 
 use super::{Origin, RunError};
-use crate::apps::Apps;
-use crate::fms::{self, Witnesses};
-use crate::hub::Hub;
-use crate::operators::{Backups, Running};
-use crate::raft::{Input, Leadership, MemberState, RaftHandle};
-use crate::recorder::Recorder;
-use crate::service::peers::SharedDirectory;
+use crate::metrics;
+use crate::watching;
 use crate::watching::Watched;
-use crate::{metrics, service, watching};
+use hub::Hub;
+use origin_apps::Apps;
+use origin_operators::{Backups, Running};
+use origin_raft::{Input, Leadership, MemberState, RaftHandle};
+use origin_recorder::Recorder;
+use origin_service as service;
+use origin_service::fms::{self, Witnesses};
+use origin_service::peers::SharedDirectory;
 
 /// Timeout for closing connections after the drain.
 const CLOSING: Duration = Duration::from_secs(2);
@@ -97,11 +99,11 @@ impl Origin {
         )));
 
         let mut enabling = JoinSet::new();
-        enabling.spawn(node::task::boxed(crate::raft::enable(
+        enabling.spawn(node::task::boxed(origin_raft::enable(
             raft.clone(),
             lead.clone(),
         )));
-        enabling.spawn(node::task::boxed(crate::raft::enable_rooms(raft.clone())));
+        enabling.spawn(node::task::boxed(origin_raft::enable_rooms(raft.clone())));
         let recorder =
             Recorder::start(&config, &hub, &raft, &lead, &problems).map_err(RunError::Recorder)?;
         metrics::of_copies(&metrics, recorder.repair().clone());
@@ -178,8 +180,7 @@ impl Origin {
         let session_gap = config.record.session_gap;
         let counting = operators.clone().count_audience(lead.clone(), session_gap);
         reporting.spawn(node::task::boxed(counting));
-        let media =
-            service::media::Service::new(id.clone(), hub.clone(), recorder.clone(), raft.clone());
+        let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
         let member = raft.clone();
         let grpc = node::link::server(&config.link)

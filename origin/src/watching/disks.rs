@@ -17,9 +17,9 @@ use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::config::Config;
-use crate::hub::Hub;
-use crate::recorder::Repair;
+use hub::Hub;
+use origin_config::Config;
+use origin_recorder::Repair;
 
 /// Space that the Raft log needs for its next segment and a snapshot.
 const LOG_RESERVE: u64 = 128 << 20;

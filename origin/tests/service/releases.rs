@@ -10,9 +10,9 @@ use fabric::v1::{self, to_edge, to_origin};
 use node::link::{Address, Listener, Settings};
 use tokio::sync::mpsc;
 use tokio_stream::{Stream, StreamExt as _};
+use tonic::Status;
 use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint, Server};
-use tonic::Status;
 
 use crate::fake_cluster::Cluster;
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fabric::v1::{AppsQuery, AppsReport};
+use messages::v1::{AppsQuery, AppsReport};
 use serde_json::{Value, json};
 
 use crate::Error;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use fabric::v1::RecordingList;
+use messages::v1::RecordingList;
 use model::StreamKey;
 use recording::{Piece, packed};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fabric::v1::{ClusterStatus, Member};
+use messages::v1::{ClusterStatus, Member};
 use serde_json::{Value, json};
 
 use crate::live::Edges;

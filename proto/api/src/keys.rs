@@ -1,6 +1,6 @@
 //! Changes of keys. The node that receives the request hashes the secret, so only the hash crosses a link.
 
-use fabric::v1::AccessChange;
+use messages::v1::AccessChange;
 use model::Secret;
 use serde_json::{Value, json};
 
@@ -67,7 +67,7 @@ impl KeyChange {
             Self::Issue(key) => {
                 let (hashed, response) = with_secret(key.name, key.secret)?;
                 let (scope, limits) = ((key.on, key.public), (key.seconds, key.at_once));
-                let change = fabric::access::issue(hashed, &key.may, scope, limits);
+                let change = messages::access::issue(hashed, &key.may, scope, limits);
                 (change.map_err(Error::Invalid)?, response)
             }
             Self::Rotate {
@@ -76,9 +76,9 @@ impl KeyChange {
                 secret,
             } => {
                 let (hashed, response) = with_secret(name, secret)?;
-                (fabric::access::rotate(hashed, grace), response)
+                (messages::access::rotate(hashed, grace), response)
             }
-            Self::Revoke(name) => (fabric::access::revoke(name), json!({})),
+            Self::Revoke(name) => (messages::access::revoke(name), json!({})),
         };
         Ok(Prepared { change, response })
     }

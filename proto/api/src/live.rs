@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use ::audience::{Observation, Published, SOURCE, Segment, Source, Traffic, Viewers};
 use ::problems::{Code, OnAir, Problem};
-use fabric::v1::{Encoder, Session, SessionAnswer};
 use ledger::claim::StreamState;
+use messages::v1::{Encoder, Session, SessionAnswer};
 use model::StreamKey;
 use serde_json::{Value, json};
 

@@ -1,8 +1,8 @@
 //! Recordings and their sessions.
 
-use fabric::v1::piece_query::Step;
-use fabric::v1::{CatalogRow, PieceQuery, RecordingList, RecordingSummary};
 use ledger::tables::Schema as _;
+use messages::v1::piece_query::Step;
+use messages::v1::{CatalogRow, PieceQuery, RecordingList, RecordingSummary};
 use model::Epoch;
 use recording::limits::FILE_BYTES_MAX;
 use recording::sessions::Grouping;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use fabric::v1::{RecordingList, SessionMarks};
 use ledger::tables::Schema as _;
+use messages::v1::{RecordingList, SessionMarks};
 use model::StreamKey;
 use recording::sessions::{Grouping, Marks, NoSession, Selector, Session, Tickets, Title};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use fabric::v1::{SessionAnswer, Viewers};
+use messages::v1::{SessionAnswer, Viewers};
 
 /// The viewers of one stream at one edge, with one protocol and one quality.
 #[derive(Clone, Copy, Debug)]

@@ -8,7 +8,6 @@ use model::StreamKey;
 use tonic::Status;
 
 use crate::limits::PIECE_DATA_BYTES;
-use crate::v1::piece_query::Purpose;
 use crate::v1::{PieceData, PieceQuery};
 
 /// Origins from which on each piece has two copies.
@@ -16,15 +15,6 @@ const ORIGINS_FOR_COPIES: usize = 3;
 
 /// The metadata key of a refusal to remove origins that ends by itself, because their recordings are being moved.
 pub const MOVING: &str = "selvage-moving";
-
-impl From<Purpose> for PieceQuery {
-    fn from(purpose: Purpose) -> Self {
-        Self {
-            purpose: purpose.into(),
-            ..Self::default()
-        }
-    }
-}
 
 /// How many of so many origins keep a piece, unless it is configured.
 #[must_use]

@@ -9,24 +9,8 @@
 //! | `LimitExceeded` | `RESOURCE_EXHAUSTED` | later |
 //! | `Leaving` | `UNAVAILABLE` | at once, elsewhere |
 
-use std::fmt;
-
+use messages::LinkError;
 use tonic::{Code, Status};
-
-use crate::convert::Invalid;
-
-/// Why one side ends a link.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum LinkError {
-    /// The peer sent an invalid message.
-    Invalid(Invalid),
-    /// The peer sent a message out of order; the text says which.
-    OutOfOrder(String),
-    /// The peer exceeded a limit, which the text names.
-    LimitExceeded(String),
-    /// This side shuts down.
-    Leaving,
-}
 
 /// What the peer of an ended link may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,42 +24,16 @@ pub enum Retry {
     Never,
 }
 
-impl fmt::Display for LinkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Invalid(invalid) => invalid.fmt(f),
-            Self::OutOfOrder(what) => f.write_str(what),
-            Self::LimitExceeded(limit) => write!(f, "limit exceeded: {limit}"),
-            Self::Leaving => f.write_str("this origin is leaving"),
-        }
-    }
-}
-
-impl std::error::Error for LinkError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Invalid(invalid) => Some(invalid),
-            Self::OutOfOrder(_) | Self::LimitExceeded(_) | Self::Leaving => None,
-        }
-    }
-}
-
-impl From<Invalid> for LinkError {
-    fn from(invalid: Invalid) -> Self {
-        Self::Invalid(invalid)
-    }
-}
-
-impl From<LinkError> for Status {
-    fn from(error: LinkError) -> Self {
-        let code = match error {
-            LinkError::Invalid(_) => Code::InvalidArgument,
-            LinkError::OutOfOrder(_) => Code::FailedPrecondition,
-            LinkError::LimitExceeded(_) => Code::ResourceExhausted,
-            LinkError::Leaving => Code::Unavailable,
-        };
-        Self::new(code, error.to_string())
-    }
+/// The status with which a link ends for this reason.
+#[must_use]
+pub fn of(error: &LinkError) -> Status {
+    let code = match error {
+        LinkError::Invalid(_) => Code::InvalidArgument,
+        LinkError::OutOfOrder(_) => Code::FailedPrecondition,
+        LinkError::LimitExceeded(_) => Code::ResourceExhausted,
+        LinkError::Leaving => Code::Unavailable,
+    };
+    Status::new(code, error.to_string())
 }
 
 /// What to do about a link that ended with `status`.
@@ -104,6 +62,8 @@ pub fn retry(status: &Status) -> Retry {
 
 #[cfg(test)]
 mod tests {
+    use messages::Invalid;
+
     use super::*;
 
     #[test]
@@ -137,7 +97,7 @@ mod tests {
             ),
         ];
         for (error, code, text, then) in table {
-            let status = Status::from(error);
+            let status = of(&error);
             assert_eq!((status.code(), status.message()), (code, text));
             assert_eq!(retry(&status), then);
         }

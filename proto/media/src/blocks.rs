@@ -9,9 +9,9 @@
 )]
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::BytesMut;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::limits::{BLOCK, FREE_BLOCKS_MAX, REUSED_BLOCKS_MAX};
 
@@ -43,7 +43,7 @@ impl Drop for Blocks {
 }
 
 fn pool() -> MutexGuard<'static, Pool> {
-    POOL.lock().unwrap_or_else(PoisonError::into_inner)
+    POOL.lock()
 }
 
 struct Pool {

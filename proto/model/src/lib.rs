@@ -9,6 +9,7 @@
 //! * [`recording`]: what a publisher wants of its recording.
 //! * [`secret`]: texts that must not be printed, [`Secret`].
 //! * [`time`]: media time, and the single place where the 32-bit wire clock is unwrapped.
+//! * [`trace`]: the contexts of spans.
 //! * [`url`], [`date`] and [`Backoff`]: the one URL parser, calendar and exponential backoff.
 
 mod backoff;
@@ -23,6 +24,7 @@ pub mod prefetch;
 pub mod recording;
 pub mod secret;
 pub mod time;
+pub mod trace;
 pub mod url;
 
 pub use backoff::Backoff;

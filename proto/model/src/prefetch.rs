@@ -61,10 +61,10 @@ impl Footprint {
         self.add_range(queue.as_slices().0.as_ptr().addr(), bytes);
     }
 
-    /// Adds the first entry of a map with small keys, and the node's length, which follows the keys.
+    /// Adds the first entry of a map.
     pub fn add_first<K: Ord, V>(&mut self, map: &BTreeMap<K, V>) {
         if let Some((key, value)) = map.first_key_value() {
-            self.add_range(std::ptr::from_ref(key).addr(), LINE);
+            self.add(key);
             self.add(value);
         }
     }

@@ -11,12 +11,13 @@ mod parameter_sets;
 mod revival;
 
 use std::fmt;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use media::{Backlog, Pushed, Rebase};
 use model::{Class, Epoch, Frame, Kind, Position, Sequenced, StreamKey, prefetch};
+use parking_lot::{Mutex, MutexGuard};
 use segment::Ending;
 
 use self::parameter_sets::ParameterSets;
@@ -541,8 +542,7 @@ impl<T: Traces> Stream<T> {
     }
 
     fn lock(&self) -> MutexGuard<'_, State<T>> {
-        // The state holds whole frames at any time, also after a panic in an output.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 

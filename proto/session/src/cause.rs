@@ -1,6 +1,5 @@
 //! Why a call to a script has failed, or a client was rejected.
 
-
 use amf::Value;
 use bytes::Bytes;
 

@@ -1,10 +1,11 @@
 //! Port 80: answers the authority's `http-01` challenge, and redirects every other request to HTTPS.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use axum::Router;
 use axum::response::{IntoResponse as _, Redirect, Response};
 use http::{StatusCode, Uri};
+use parking_lot::{Mutex, MutexGuard};
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
@@ -69,6 +70,6 @@ impl Plain {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

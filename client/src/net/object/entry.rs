@@ -1,17 +1,18 @@
 //! A shared object on the task of its connection.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use model::object::ObjectStatus;
 use model::{ObjectKind, ObjectName};
+use parking_lot::Mutex;
 use session::client::RemoteObject;
 use session::client::object::{Event, Output, Sync};
 use session::object::{ObjectMessage, WireEvent, status};
 use tokio::sync::oneshot;
 
-use super::{ObjectEvent, Shared, State, lock};
+use super::{ObjectEvent, Shared, State};
 use crate::Error;
 use crate::net::task::Task;
 use crate::outlet::Outlet;
@@ -52,13 +53,13 @@ impl ObjectEntry {
     }
 
     fn has_open_writes(&self) -> bool {
-        let object = lock(&self.object);
+        let object = self.object.remote.lock();
         object.is_dirty() || object.is_waiting()
     }
 
     /// Wakes the handles that wait for the subscription or for a flush, if that has completed.
     fn note(&mut self) {
-        if lock(&self.object).is_used() {
+        if self.object.remote.lock().is_used() {
             for opened in self.opening.drain(..) {
                 let _ = opened.send(Ok(Arc::clone(&self.object)));
             }
@@ -84,7 +85,7 @@ impl ObjectEntry {
             },
             Event::Status { code, .. } => {
                 let code = code.as_ref().to_owned();
-                if !lock(&self.object).is_used() {
+                if !self.object.remote.lock().is_used() {
                     self.users.clear();
                     for opened in self.opening.drain(..) {
                         let _ = opened.send(Err(Error::Object(code.clone())));
@@ -103,7 +104,7 @@ impl ObjectEntry {
             old_value: None,
         };
         let mut list = vec![step(SyncCode::Clear, None)];
-        let object = lock(&self.object);
+        let object = self.object.remote.lock();
         let slots = object.slots();
         let slots = slots.filter(|(slot, _)| !room::is_presence(slot.as_str()));
         list.extend(slots.map(|(slot, _)| step(SyncCode::Change, Some(slot.clone()))));
@@ -112,7 +113,7 @@ impl ObjectEntry {
     }
 
     fn sync(&self, list: Vec<Sync>) -> SyncEvent {
-        let object = lock(&self.object);
+        let object = self.object.remote.lock();
         let change = |sync: Sync| Change {
             code: sync.code,
             value: match (sync.code, &sync.name) {
@@ -146,11 +147,11 @@ impl Task {
         }
         let entry = self.objects.entry(name.clone());
         let entry = entry.or_insert_with(|| ObjectEntry::new(name.clone(), kind));
-        if lock(&entry.object).kind() != kind {
+        if entry.object.remote.lock().kind() != kind {
             let _ = answer.send(Err(Error::InUse(name.as_str().to_owned())));
             return;
         }
-        let is_used = lock(&entry.object).is_used();
+        let is_used = entry.object.remote.lock().is_used();
         if is_used {
             // The receiver is new, so it has room.
             events.try_send(entry.content());
@@ -171,9 +172,9 @@ impl Task {
         act: impl FnOnce(&mut RemoteObject) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let entry = self.objects.get(name).ok_or(Error::Disconnected)?;
-        let written = act(&mut lock(&entry.object));
+        let written = act(&mut entry.object.remote.lock());
         // Flush after an error, too: otherwise the earlier writes would never be sent, and `flush` would wait for them.
-        lock(&entry.object).flush();
+        entry.object.remote.lock().flush();
         written.and(self.drain_object(name))
     }
 
@@ -217,7 +218,7 @@ impl Task {
         let Some(entry) = self.objects.get_mut(&name) else {
             return false;
         };
-        let mut object = lock(&entry.object);
+        let mut object = entry.object.remote.lock();
         // Updates before the answer to the subscription belong to an earlier subscription.
         if object.is_used() || message.events.iter().any(answers_subscription) {
             // Events that exceed the limits are dropped; the other events are valid.
@@ -234,7 +235,7 @@ impl Task {
     fn drain_object(&mut self, name: &ObjectName) -> Result<(), Error> {
         let (mut sent, mut is_released) = (Ok(()), false);
         while let Some(entry) = self.objects.get_mut(name) {
-            let output = lock(&entry.object).poll_output();
+            let output = entry.object.remote.lock().poll_output();
             match output {
                 None if is_released => drop(self.objects.remove(name)),
                 None if entry.users.is_empty()
@@ -246,7 +247,7 @@ impl Task {
                         .all(|it| it.object != *name) =>
                 {
                     self.operating.machine.forget(name);
-                    lock(&entry.object).release();
+                    entry.object.remote.lock().release();
                     is_released = true;
                 }
                 None if sent.is_err() => break,

@@ -10,7 +10,7 @@ use session::client::operations::{Operation, Operations, Outcome, Refusal, Ticke
 use session::client::{CallId, Status};
 use tokio::sync::{OwnedRwLockReadGuard, oneshot};
 
-use super::{SharedObject, lock};
+use super::SharedObject;
 use crate::Error;
 use crate::net::task::Task;
 use crate::room::{self, Presence};
@@ -151,7 +151,7 @@ impl Task {
         while let Some(call) = self.operating.machine.poll_call(now, |pending| {
             let entry = self.objects.get(&pending.object);
             let write = entry.zip(pending.operation.slot());
-            write.is_none_or(|(entry, slot)| !lock(&entry.object).is_writing(slot))
+            write.is_none_or(|(entry, slot)| !entry.object.remote.lock().is_writing(slot))
         }) {
             match self.connection.session().call(call.method, call.args) {
                 Ok(id) => self.operating.calls.extend([(id, call.number)]),

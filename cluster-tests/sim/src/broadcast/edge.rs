@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fabric::v1::{self, refused, source};
-use fabric::{Arrival, convert};
 use ledger::replica::{Output as FromLog, Replica, Setup};
+use messages::v1::{self, refused, source};
+use messages::{Arrival, convert};
 use model::{EdgeId, EdgeLife, Epoch, OriginId, Position, Sequenced, StreamKey};
 use relay::placement::{self, Action, Command, Placement};
 use relay::publisher::{self, Grant, Publisher, Uplink as _};
@@ -503,7 +503,7 @@ impl Link {
     fn messages(&mut self, command: Command<()>) -> Vec<ToOrigin> {
         let message = match command {
             Command::Tail { id, of, frames } => {
-                let messages = fabric::tail::messages(id, &of, frames.as_deref());
+                let messages = messages::tail::messages(id, &of, frames.as_deref());
                 return messages.into_iter().map(ToOrigin::Tail).collect();
             }
             Command::Publish {

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fabric::tail::Received;
-use fabric::v1::{self, source};
-use fabric::{Arrival, Owed, convert};
-use ledger::Ledger;
-use media::Cursor;
-use model::{EdgeLife, Epoch, Frame, LogIndex, OriginId, Position, Sequenced, StreamKey};
-use node::telemetry::SpanPlace;
-use origin::hub::Hub;
-use origin::limits::{LAST_FRAMES_GRACE, Limits, QUANTUM, SUPERSEDED_GRACE};
-use origin::outbox::{Next, Outbox};
-use origin::stream::{
+use hub::Hub;
+use hub::limits::{LAST_FRAMES_GRACE, Limits, QUANTUM, SUPERSEDED_GRACE};
+use hub::outbox::{Next, Outbox};
+use hub::stream::{
     Claimed, LinkId as HubLink, OnLink, PublishEnd, SharedStream, Sink, SubscribeRequest, Turn,
 };
+use ledger::Ledger;
+use media::Cursor;
+use messages::tail::Received;
+use messages::v1::{self, source};
+use messages::{Arrival, Owed, convert};
+use model::trace::SpanPlace;
+use model::{EdgeLife, Epoch, Frame, LogIndex, OriginId, Position, Sequenced, StreamKey};
 use relay::LinkId;
 
 use super::log::Changes;
@@ -51,7 +51,7 @@ struct Link {
     outbox: Arc<Outbox>,
     publications: BTreeMap<u32, Publication>,
     subscriptions: BTreeMap<u32, Arc<SharedStream>>,
-    tails: fabric::tail::Receiver,
+    tails: messages::tail::Receiver,
 }
 
 struct Publication {
@@ -157,7 +157,7 @@ impl Origin {
                 outbox,
                 publications: BTreeMap::new(),
                 subscriptions: BTreeMap::new(),
-                tails: fabric::tail::Receiver::default(),
+                tails: messages::tail::Receiver::default(),
             },
         );
     }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use fabric::{convert, v1};
+use messages::{convert, v1};
 use relay::publisher::{Outgoing, Uplink};
 use relay::{LinkId, Parting};
 

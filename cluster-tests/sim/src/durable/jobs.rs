@@ -348,8 +348,7 @@ impl World {
                     let since = LogIndex(report.leases_since.unwrap());
                     (node.observer).handle_contact(format!("edge-{from}"), since, now);
                     node.scheduler.handle_report(report, now);
-                    if to == self.leader && self.log.faults[to].is_heard()
-                    {
+                    if to == self.leader && self.log.faults[to].is_heard() {
                         self.messages.push((self.now, Message::Heard(from)));
                     }
                 }

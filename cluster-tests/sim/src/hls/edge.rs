@@ -72,7 +72,7 @@ pub(super) struct Ingest {
     pub(super) ends_at: Option<Duration>,
 }
 
-/// Passes the events of the stream to the packager, as `edge::egress::segments` does.
+/// Passes the events of the stream to the packager, as `edge_egress::segments` does.
 #[derive(Default)]
 struct Packed(Mutex<Packager>);
 

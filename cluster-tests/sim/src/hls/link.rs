@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric::Arrival;
+use messages::Arrival;
 use model::{Epoch, Position};
 use relay::publisher::{Grant, Outgoing, Uplink};
 use relay::stream::Item;

@@ -4,13 +4,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fabric::v1::source::State;
-use media::{Cursor, Limits};
-use model::{EdgeId, EdgeLife, Epoch, Frame, Position, Sequenced};
-use node::telemetry::SpanPlace;
-use origin::stream::{
+use hub::stream::{
     Claimed, LinkId, OnLink, Output, PublishEnd, SharedStream, Sink, Stream, SubscribeRequest,
 };
+use media::{Cursor, Limits};
+use messages::v1::source::State;
+use model::trace::SpanPlace;
+use model::{EdgeId, EdgeLife, Epoch, Frame, Position, Sequenced};
 use relay::Parting;
 use relay::limits::PAST_MS;
 use relay::publisher::Grant;

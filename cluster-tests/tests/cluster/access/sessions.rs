@@ -53,7 +53,7 @@ fn the_webhook_is_asked_once_for_all_files_of_a_recording() {
             });
         }
     });
-    assert_eq!(forms.lock().unwrap().len(), 1, "{forms:?}");
+    assert_eq!(forms.lock().len(), 1, "{forms:?}");
 }
 
 #[test]
@@ -74,7 +74,7 @@ fn a_viewer_with_unencoded_characters_in_its_query_can_follow_playlists_in_one_v
             get(text.lines().rfind(|line| !line.starts_with('#')).unwrap());
         }
     }
-    assert_eq!(forms.lock().unwrap().len(), 2, "{forms:?}");
+    assert_eq!(forms.lock().len(), 2, "{forms:?}");
 }
 
 #[test]

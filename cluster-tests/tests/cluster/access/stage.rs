@@ -3,8 +3,9 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::{self, Request};
@@ -254,7 +255,7 @@ pub(crate) fn webhook() -> (String, Arc<Mutex<Vec<String>>>) {
             } else {
                 "403 Forbidden"
             };
-            kept.lock().unwrap().push(form);
+            kept.lock().push(form);
             let _ = write!(
                 socket,
                 "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"

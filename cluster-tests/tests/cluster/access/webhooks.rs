@@ -5,10 +5,11 @@ mod page;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::get;
@@ -68,7 +69,7 @@ impl BackEnd {
                 let (kept, gate, answer) = shared.clone();
                 std::thread::spawn(move || {
                     let asked = read(&socket);
-                    kept.lock().unwrap().push(asked.clone());
+                    kept.lock().push(asked.clone());
                     let (status, header, body) = match answer(&asked) {
                         Response::Now(status, header, body) => (status, header, body),
                         Response::Held(status, body) => {
@@ -115,7 +116,7 @@ impl BackEnd {
     }
 
     fn received(&self) -> Vec<Asked> {
-        self.received.lock().unwrap().clone()
+        self.received.lock().clone()
     }
 
     fn forms(&self) -> Vec<String> {

@@ -4,10 +4,11 @@ use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use client::{Connection, Item, Options, PlayRequest, PlayStart, Target, Value};
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::{
@@ -441,12 +442,12 @@ fn follow(port: SocketAddr, user: [&'static str; 2], log: &'static str) -> Arc<M
         };
         let mut log = match console.play(log, request).await {
             Ok(log) => log,
-            Err(error) => return heard.lock().unwrap().push(format!("refused: {error}")),
+            Err(error) => return heard.lock().push(format!("refused: {error}")),
         };
         while let Ok(item) = log.next().await {
             if let Item::Message(arrival) = item {
                 let text = String::from_utf8_lossy(&arrival.message.payload).into_owned();
-                heard.lock().unwrap().push(text);
+                heard.lock().push(text);
             }
         }
     };
@@ -470,8 +471,8 @@ fn consoles_follow_what_the_script_of_an_instance_says() {
     until("the console hears the script", SOON, || {
         room.call("version", []);
         other.call("version", []);
-        let heard = console.lock().unwrap();
-        heard
+        console
+            .lock()
             .iter()
             .any(|line| line.contains("onLog") && line.contains("version 1"))
     });
@@ -479,7 +480,7 @@ fn consoles_follow_what_the_script_of_an_instance_says() {
     for log in ["logs/application/live/a", "logs/access", "a"] {
         let refused = follow(administered.ports[0], bob, log);
         until(log, SOON, || {
-            let heard = refused.lock().unwrap();
+            let heard = refused.lock();
             heard.iter().any(|line| line.starts_with("refused"))
         });
     }

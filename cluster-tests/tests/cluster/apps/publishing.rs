@@ -66,10 +66,10 @@ fn publish_copy(origin: &Launch, edge: &Launch) {
         of_copy.filter(|it| it.contains(" publishing ")).count()
     };
     assert!(publishes() > 0);
-        let kick = ["kick", "a/copy", "--admin", &admin, "--token-file", &token];
-        Process::selvage("kick", kick).wait(SOON).well("kick");
-        until("the script publishes again", SOON, || publishes() > 1);
-        let viewer = watch();
+    let kick = ["kick", "a/copy", "--admin", &admin, "--token-file", &token];
+    Process::selvage("kick", kick).wait(SOON).well("kick");
+    until("the script publishes again", SOON, || publishes() > 1);
+    let viewer = watch();
     let first = viewer.look(|seen| {
         let mut messages = seen.media.iter().map(|(_, it)| it);
         messages.find(|it| it.kind == VIDEO).unwrap().body.clone()

@@ -9,11 +9,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::Command;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use client::{GroupAddress, GroupEvent, GroupSpec, NetConnection, NetGroup, PeerId, PeerKeys};
 use netlab::Host;
+use parking_lot::{Mutex, MutexGuard};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::field::Field;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
@@ -324,7 +325,7 @@ struct Member {
 
 impl Member {
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap()
+        self.seen.lock()
     }
 }
 
@@ -340,7 +341,7 @@ async fn join(url: String, spec: GroupSpec) -> Member {
     let seen = member.seen.clone();
     tokio::spawn(async move {
         while let Ok(event) = events.next().await {
-            let mut seen = seen.lock().unwrap();
+            let mut seen = seen.lock();
             if let GroupEvent::NeighborConnected(peer) = event {
                 seen.neighbors.insert(peer);
             } else if let GroupEvent::NeighborDisconnected(peer) = event {

@@ -4,10 +4,11 @@ use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::judge::playlist::Watch;
 use selvage_cluster_tests::lab::cluster::Node;
@@ -122,7 +123,7 @@ impl Audience {
     fn load(&self, at: SocketAddr, name: &str) {
         match http::get_bytes(at, &format!("/live/a/{name}")) {
             Ok(bytes) => {
-                let mut files = self.files.lock().unwrap();
+                let mut files = self.files.lock();
                 let first = files
                     .entry(name.to_owned())
                     .or_insert_with(|| bytes.clone());
@@ -137,7 +138,7 @@ impl Audience {
     }
 
     fn complain(&self, what: String) {
-        self.errors.lock().unwrap().push(what);
+        self.errors.lock().push(what);
     }
 }
 
@@ -171,11 +172,7 @@ mod needs_system {
         let played = |segments: usize| {
             let target = audience.segments.load(Ordering::Relaxed) + segments * 150;
             until("the players have loaded more segments", PLAYER, || {
-                assert!(
-                    audience.errors.lock().unwrap().is_empty(),
-                    "{:#?}",
-                    audience.errors
-                );
+                assert!(audience.errors.lock().is_empty(), "{:#?}", audience.errors);
                 audience.segments.load(Ordering::Relaxed) >= target
             });
         };
@@ -201,10 +198,6 @@ mod needs_system {
         for player in players {
             player.join().unwrap();
         }
-        assert!(
-            audience.errors.lock().unwrap().is_empty(),
-            "{:#?}",
-            audience.errors
-        );
+        assert!(audience.errors.lock().is_empty(), "{:#?}", audience.errors);
     }
 }

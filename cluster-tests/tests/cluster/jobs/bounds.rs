@@ -2,10 +2,11 @@
 
 use std::io::{self, Write as _};
 use std::net::{SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::feed::tags;
 use selvage_cluster_tests::lab::fixture::Fixture;
@@ -205,7 +206,7 @@ fn publish(site: &Site, name: &str, video: [Vec<u8>; 2]) -> Arc<Mutex<[Vec<u8>; 
     std::thread::spawn(move || -> io::Result<()> {
         let (mut cadence, mut sent) = (Cadence::every(Duration::from_millis(500)), Vec::new());
         for time in (0..120_000).step_by(500) {
-            let [header, frame] = shared.lock().unwrap().clone();
+            let [header, frame] = shared.lock().clone();
             if header != sent {
                 raw.send(kind::VIDEO, stream, time, &header)?;
                 sent = header;
@@ -269,8 +270,8 @@ fn a_worker_with_512_mib_transcodes_4k_and_refuses_larger_video_however_it_arriv
         assert_eq!(score.trim(), "1000");
     }
 
-    lies.lock().unwrap()[1].clone_from(&huge[1]);
-    *grows.lock().unwrap() = huge;
+    lies.lock()[1].clone_from(&huge[1]);
+    *grows.lock() = huge;
     assert!(until_refused("grows").contains("8192x8192"));
     assert!(until_refused("lies").contains("sequence header"));
     until_job("uhd", &is_running);

@@ -1,8 +1,9 @@
 //! An RTMP server that notes what publishers send, and answers as a test wants.
 
 use std::net::{SocketAddr, TcpListener};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::ports;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Message, Raw};
@@ -49,7 +50,7 @@ impl Platform {
     }
 
     pub(super) fn visits(&self) -> Vec<Visit> {
-        self.shared.lock().unwrap().visits.clone()
+        self.shared.lock().visits.clone()
     }
 
     /// The connections that have published.
@@ -60,7 +61,7 @@ impl Platform {
 
     /// Asks the next client that sends media to reconnect.
     pub(super) fn request(&self, tc_url: &str, closes: bool) {
-        self.shared.lock().unwrap().request = Some((tc_url.to_owned(), closes));
+        self.shared.lock().request = Some((tc_url.to_owned(), closes));
     }
 }
 
@@ -73,17 +74,17 @@ fn status(level: &str, code: &str, more: Vec<(&str, Amf)>) -> [Amf; 2] {
 
 fn serve(mut raw: Raw, shared: &Mutex<Shared>, judge: &Judge) -> std::io::Result<()> {
     let index = {
-        let visits = &mut shared.lock().unwrap().visits;
+        let visits = &mut shared.lock().visits;
         visits.push(Visit::default());
         visits.len() - 1
     };
-    let note = |change: &dyn Fn(&mut Visit)| change(&mut shared.lock().unwrap().visits[index]);
+    let note = |change: &dyn Fn(&mut Visit)| change(&mut shared.lock().visits[index]);
     let mut may_reconnect = false;
     loop {
         let message = raw.read()?;
         if message.is_media() {
             note(&|it| it.media.push(message.clone()));
-            let request = shared.lock().unwrap().request.take_if(|_| may_reconnect);
+            let request = shared.lock().request.take_if(|_| may_reconnect);
             if let Some((tc_url, closes)) = request {
                 let more = vec![("tcUrl", Amf::text(&tc_url))];
                 let request = status("status", "NetConnection.Connect.ReconnectRequest", more);

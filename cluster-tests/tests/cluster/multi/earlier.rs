@@ -58,7 +58,13 @@ async fn the_client_uses_operations_at_an_earlier_server_and_survives_its_restar
     edge.process.kill();
     edge.start_again();
     amy.until("the loss of the edge", |it| {
-        matches!(it, MultiEvent::Server { state: ServerState::Lost(_), .. })
+        matches!(
+            it,
+            MultiEvent::Server {
+                state: ServerState::Lost(_),
+                ..
+            }
+        )
     })
     .await;
     amy.until_server(0, ServerState::Primary).await;

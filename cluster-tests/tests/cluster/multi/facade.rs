@@ -1,11 +1,12 @@
 //! A `MultiConnection` that keeps its events.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use client::{
     MultiConnection, MultiEvent, MultiOptions, Need, NetConnection, ObjectKind, Options,
     ServerState, SharedObject, SharedObjectEvents, Target, Value,
 };
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::{Finished, Process, SOON, until_async};
 
 pub(super) struct Facade {
@@ -22,7 +23,7 @@ impl Facade {
         let kept = Arc::clone(&events);
         tokio::spawn(async move {
             while let Some(event) = receiver.next().await {
-                kept.lock().unwrap().push(event);
+                kept.lock().push(event);
             }
         });
         Self { multi, events }
@@ -36,7 +37,7 @@ impl Facade {
     }
 
     pub(super) async fn connect(&self, urls: &[String]) {
-        self.events.lock().unwrap().clear();
+        self.events.lock().clear();
         self.multi.connect(urls).await.unwrap();
         self.multi
             .shared_object_setup("open/a", true)
@@ -47,14 +48,11 @@ impl Facade {
     }
 
     pub(super) fn events(&self) -> Vec<MultiEvent> {
-        self.events.lock().unwrap().clone()
+        self.events.lock().clone()
     }
 
     pub(super) async fn until(&self, what: &str, is_it: impl Fn(&MultiEvent) -> bool) {
-        until_async(what, SOON, || {
-            self.events.lock().unwrap().iter().any(&is_it)
-        })
-        .await;
+        until_async(what, SOON, || self.events.lock().iter().any(&is_it)).await;
     }
 
     pub(super) async fn until_server(&self, server: usize, state: ServerState) {

@@ -16,12 +16,13 @@
 //! It also reports `up SERVER`, `primary SERVER`, `sync SLOT`, and `METHOD(ARGUMENT)` for a call of the script, which it answers
 //! with `yes`.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use client::{
     MultiConnection, MultiEvent, MultiEvents, MultiOptions, Need, Options, ServerState, SoOutcome,
     Value,
 };
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::{Process, SOON, until_ok};
 use tokio::runtime::Runtime;
@@ -96,7 +97,7 @@ pub(super) struct Lines(Arc<Mutex<Vec<String>>>);
 
 impl Lines {
     fn say(&self, line: String) {
-        self.0.lock().unwrap().push(line);
+        self.0.lock().push(line);
     }
 }
 
@@ -145,7 +146,7 @@ impl Program {
     /// The reports that begin with this text.
     pub(super) fn lines(&self, start: &str) -> Vec<String> {
         let mut lines = match self {
-            Self::Rust(_, _, lines) => lines.0.lock().unwrap().clone(),
+            Self::Rust(_, _, lines) => lines.0.lock().clone(),
             Self::JavaScript(node) => node.stdout().lines().map(str::to_owned).collect(),
         };
         lines.retain(|line| line.starts_with(start));

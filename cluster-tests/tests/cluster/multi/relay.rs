@@ -2,8 +2,9 @@
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Condvar, Mutex};
+use std::sync::Arc;
 
+use parking_lot::{Condvar, Mutex};
 use selvage_cluster_tests::lab::ports;
 
 pub(super) struct Relay {
@@ -40,7 +41,7 @@ impl Relay {
 
     /// The bytes of clients still reach the edge.
     pub(super) fn hold(&self, is_held: bool) {
-        *self.gate.is_held.lock().unwrap() = is_held;
+        *self.gate.is_held.lock() = is_held;
         self.gate.changed.notify_all();
     }
 }
@@ -56,10 +57,7 @@ fn serve(client: &TcpStream, edge: SocketAddr, gate: &Gate) -> io::Result<()> {
         });
         let mut buffer = [0; 4096];
         while let Ok(read @ 1..) = (&edge).read(&mut buffer) {
-            drop(
-                gate.changed
-                    .wait_while(gate.is_held.lock().unwrap(), |is_held| *is_held),
-            );
+            (gate.changed).wait_while(&mut gate.is_held.lock(), |is_held| *is_held);
             if (&*client).write_all(&buffer[..read]).is_err() {
                 break;
             }

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use amf::Value;
@@ -16,6 +16,7 @@ use client::{
     MultiConnection, MultiEvent, MultiOptions, Options, ServerState, SetupStatus, SoOutcome,
     SyncCode,
 };
+use parking_lot::Mutex;
 use selvage_cluster_tests::judge::Recorder;
 use selvage_cluster_tests::lab::objects::Member;
 use selvage_cluster_tests::lab::{Cadence, Cluster, SOON, ports, tier, until, until_async};
@@ -44,7 +45,7 @@ async fn facade_with(
     let kept = Arc::clone(&told);
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
-            let mut told = kept.lock().unwrap();
+            let mut told = kept.lock();
             match event {
                 MultiEvent::Sync { event, .. } => {
                     for change in event.list {
@@ -70,10 +71,7 @@ async fn facade_with(
         }
     });
     mc.connect(urls).await.unwrap();
-    until_async("the setup is over", SOON, || {
-        told.lock().unwrap().setup.is_some()
-    })
-    .await;
+    until_async("the setup is over", SOON, || told.lock().setup.is_some()).await;
     (mc, told)
 }
 
@@ -122,7 +120,7 @@ async fn write_during_a_drain(grace: Duration) -> Duration {
         made.load(Ordering::Relaxed) > 50
     })
     .await;
-    let primary = told.lock().unwrap().primary.expect("a primary");
+    let primary = told.lock().primary.expect("a primary");
     let edge = &mut cluster.edges[primary];
     let asked = Instant::now();
     edge.process.terminate();
@@ -138,7 +136,7 @@ async fn write_during_a_drain(grace: Duration) -> Duration {
         made.load(Ordering::Relaxed) > then + 50
     })
     .await;
-    assert_eq!(told.lock().unwrap().primary, Some(1 - primary));
+    assert_eq!(told.lock().primary, Some(1 - primary));
     over.store(true, Ordering::Relaxed);
     writer.await.expect("every write is made")
 }
@@ -150,7 +148,7 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
         .map(|edge| format!("rtmp://{}/live", cluster.edges[edge].addr))
         .collect();
     let (mc, told) = facade(&urls).await;
-    let setup = told.lock().unwrap().setup.clone().unwrap();
+    let setup = told.lock().setup.clone().unwrap();
     assert!(setup.complete, "{setup:?}");
     mc.shared_object_setup("faced", false).await.unwrap();
     // Another client, at an edge without faults.
@@ -189,12 +187,12 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
         made.load(Ordering::Relaxed) > 200
     })
     .await;
-    let primary = told.lock().unwrap().primary.expect("a primary");
+    let primary = told.lock().primary.expect("a primary");
     let killed = Instant::now();
     cluster.edges[primary].process.kill();
     kill.send_replace(true);
     until_async("the other edge takes over", SOON, || {
-        told.lock().unwrap().primary != Some(primary)
+        told.lock().primary != Some(primary)
     })
     .await;
     println!("edge-{primary} was replaced after {:?}", killed.elapsed());
@@ -254,11 +252,11 @@ async fn every_write_of_a_multi_connection_is_made_once_when_its_primary_edge_is
 
     // Another task records the facade's events. Each writer's message follows its writes.
     until_async("the facade has every message", SOON, || {
-        told.lock().unwrap().messages.len() >= 8
+        told.lock().messages.len() >= 8
     })
     .await;
     // For the facade, no version and no write was repeated or went back.
-    let told = told.lock().unwrap();
+    let told = told.lock();
     let mut last = 0;
     let mut successes: BTreeMap<String, usize> = BTreeMap::new();
     for (version, code, slot, _) in &told.changes {
@@ -287,7 +285,7 @@ async fn the_setup_fails_after_three_seconds_when_a_server_does_not_answer() {
     let asked = Instant::now();
     let (mc, told) = facade(&urls).await;
     let took = asked.elapsed();
-    let setup = told.lock().unwrap().setup.clone().unwrap();
+    let setup = told.lock().setup.clone().unwrap();
     println!("{setup:?} after {took:?}");
     assert_eq!(setup.code(), "NetConnection.Setup.Failed");
     assert!(took >= Duration::from_secs(3), "{took:?}");

@@ -5,11 +5,12 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{Fallback, Options, Player, Publisher, Target};
+use parking_lot::Mutex;
 use rtmp::MessageKind;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::live::is_key;
@@ -344,7 +345,7 @@ async fn follow_by_rtmfp() -> Measured {
     let kept = Arc::clone(&got);
     tokio::spawn(async move {
         while let Ok(Some(arrival)) = player.next_message().await {
-            let mut kept = kept.lock().unwrap();
+            let mut kept = kept.lock();
             kept.push((arrival.at, arrival.message.payload));
         }
     });
@@ -360,7 +361,7 @@ async fn follow_by_rtmfp() -> Measured {
     for (number, time) in (0..).zip((0..).step_by(40)) {
         if number % KEY_EVERY == KEY_EVERY / 2 {
             let got = |trace: &Trace| {
-                let got = got.lock().unwrap();
+                let got = got.lock();
                 got.iter().any(|(_, it)| it.len() == bytes_of(trace))
             };
             traces = traced.traces();
@@ -400,7 +401,7 @@ async fn follow_by_rtmfp() -> Measured {
         };
         let of = bytes_of(trace);
         let (began, frame) = sent.iter().find(|(_, it)| it.len() == of).unwrap();
-        let got = got.lock().unwrap();
+        let got = got.lock();
         let (ended, _) = got.iter().find(|(_, it)| it == frame).unwrap();
         let took = i64::try_from(ended.duration_since(*began).as_nanos()).unwrap();
         let sum = length(&trace.root, write);

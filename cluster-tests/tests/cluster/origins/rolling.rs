@@ -15,12 +15,13 @@ mod push;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use client::{Connection, Error, Item, Options, PlayRequest, PlayStart, Player, Publisher, Target};
+use parking_lot::Mutex;
 use rtmp::MessageKind;
 use selvage_cluster_tests::judge::{self, Answer, Recorder};
 use selvage_cluster_tests::lab::cluster::Node;
@@ -70,7 +71,7 @@ impl Stage {
     }
 
     fn fault(&self, what: String) {
-        let mut faults = self.faults.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut faults = self.faults.lock();
         println!("phase {}: {what}", self.phase.load(Ordering::Relaxed));
         faults.push(what);
     }
@@ -199,13 +200,13 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
         readers.push(reader.await.expect("every edge has the object"));
     }
     judge::demand(&recorder.history());
-    let closed = stage.closed.lock().unwrap().clone();
+    let closed = stage.closed.lock().clone();
     judge_closed(&closed, nodes.edges.len());
     let mut pictures = 0;
     for viewer in &viewers {
         pictures += viewer.judge();
     }
-    let faults = stage.faults.lock().unwrap().clone();
+    let faults = stage.faults.lock().clone();
     assert!(faults.is_empty(), "{faults:#?}");
     let calls = callers.iter().flat_map(|it| it.look(<[Call]>::to_vec));
     let overlap = instances::overlap(&calls.collect::<Vec<_>>());
@@ -244,7 +245,7 @@ fn judge_recording(
     if stream == PLAIN {
         expected = BTreeSet::from([last]);
         for viewer in viewers.iter().filter(|viewer| viewer.stream == stream) {
-            let seen = viewer.seen.lock().unwrap();
+            let seen = viewer.seen.lock();
             expected.extend(seen.iter().flatten().map(|(number, _)| *number));
         }
     }
@@ -392,7 +393,7 @@ impl Viewer {
                 } else {
                     let phase = stage.phase.load(Ordering::Relaxed);
                     println!("phase {phase}: plain viewer {number} at edge {place}: {error}");
-                    let mut closed = stage.closed.lock().unwrap();
+                    let mut closed = stage.closed.lock();
                     closed.push((phase, place, number));
                 }
             }
@@ -407,7 +408,7 @@ impl Viewer {
     }
 
     fn newest(&self) -> u32 {
-        let seen = self.seen.lock().unwrap();
+        let seen = self.seen.lock();
         let last = seen.last().and_then(|seen| seen.last());
         last.map_or(0, |(number, _)| *number)
     }
@@ -416,7 +417,7 @@ impl Viewer {
     /// number.
     #[track_caller]
     fn judge(&self) -> usize {
-        let seen = self.seen.lock().unwrap();
+        let seen = self.seen.lock();
         assert!(!self.follows || seen.len() == 1, "it had one connection");
         let who = format!(
             "viewer {} of s{}, which {}",
@@ -471,7 +472,7 @@ async fn plain(stage: &Stage, stream: usize, seen: &Mutex<Seen>) -> (usize, Erro
 /// Records what a viewer receives until the connection ends. Returns the reason.
 async fn watch(mut player: Player, seen: &Mutex<Seen>) -> Error {
     let place = {
-        let mut seen = seen.lock().unwrap();
+        let mut seen = seen.lock();
         seen.push(Vec::new());
         seen.len() - 1
     };
@@ -483,7 +484,7 @@ async fn watch(mut player: Player, seen: &Mutex<Seen>) -> Error {
         };
         if message.kind == MessageKind::Video && message.payload.get(1) == Some(&1) {
             let number = number_of(&message.payload);
-            seen.lock().unwrap()[place].push((number, message.time));
+            seen.lock()[place].push((number, message.time));
         }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
@@ -10,6 +9,7 @@ use client::{
     Fallback, GroupSpecifier, MessageKind, NetConnection, NetGroup, ObjectKind, Options, Player,
     Publisher, SharedObject, Target,
 };
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::feed::tags;
 use selvage_cluster_tests::lab::http::{self, Request};
 use selvage_cluster_tests::lab::raw::Message;
@@ -88,14 +88,14 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
         while let number = next.fetch_add(1, Ordering::Relaxed)
             && number < cycles
         {
-            cadence.lock().unwrap().tick();
+            cadence.lock().tick();
             if number % TURNS == 0 {
                 let bytes: Vec<_> = nodes.iter().map(|it| it.process.anonymous()).collect();
                 if number % (8 * TURNS) == 0 {
                     let kilobytes: Vec<_> = bytes.iter().map(|it| it / 1000).collect();
                     eprintln!("{:.0?}, {number} cycles: {kilobytes:?} kB", began.elapsed());
                 }
-                samples.lock().unwrap().push(bytes);
+                samples.lock().push(bytes);
             }
             let cycle = async { tokio::time::timeout(PLAYER, stage.cycle(number)).await };
             let done = runtime.block_on(cycle);
@@ -106,7 +106,7 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
     if soak.is_none() {
         return;
     }
-    let samples = samples.into_inner().unwrap();
+    let samples = samples.into_inner();
     let grown = nodes.iter().enumerate().filter_map(|(index, node)| {
         let means = [0, 1, 2, 3].map(|quarter| {
             let samples = &samples[samples.len() * quarter / 4..samples.len() * (quarter + 1) / 4];

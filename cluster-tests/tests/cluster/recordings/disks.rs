@@ -5,11 +5,12 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::disk::Disk;
 use selvage_cluster_tests::lab::netstream::is_picture;
 use selvage_cluster_tests::lab::process::selvage;
@@ -43,7 +44,7 @@ impl Log {
                 let began = Instant::now();
                 let code = raw.publish(stream, &format!("entry-{stream}")).unwrap();
                 assert_eq!(code, "NetStream.Publish.Start");
-                decided.lock().unwrap().push(began.elapsed());
+                decided.lock().push(began.elapsed());
                 let args = [Amf::Null, Amf::Number(stream.into())];
                 raw.command(0, "deleteStream", 0.0, &args).unwrap();
             }
@@ -57,7 +58,7 @@ impl Log {
 
     /// The durations of the decisions since the last call.
     fn take(&self) -> Vec<Duration> {
-        std::mem::take(&mut *self.decisions.lock().unwrap())
+        std::mem::take(&mut *self.decisions.lock())
     }
 
     fn end(self) {

@@ -1,5 +1,7 @@
 //! Files are removed only on proof that this cluster has ended them, and wait in the trash then.
 
+use std::path::Path;
+
 use std::time::{Duration, SystemTime};
 
 use selvage_cluster_tests::lab::cluster::Node;
@@ -44,7 +46,10 @@ fn recordings_that_are_copied_in_after_a_deletion_are_played_and_go_with_the_nex
                 .map(|it| std::fs::read(it).unwrap())
                 .collect::<Vec<_>>()
         };
-        assert!(content(&recordings) == content(&source), "a file was changed");
+        assert!(
+            content(&recordings) == content(&source),
+            "a file was changed"
+        );
     }
     new.command(&["delete", "live/main"]).well("record delete");
     until("the folder is empty", SOON, || {

@@ -3,8 +3,9 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish_fast, publish_once_fast};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, ports, until};
@@ -28,7 +29,7 @@ impl Server {
             for (number, socket) in listener.incoming().enumerate() {
                 let body = serve(&socket.unwrap(), number > 0);
                 if number > 0 {
-                    kept.lock().unwrap().push(body);
+                    kept.lock().push(body);
                 }
             }
         });
@@ -37,7 +38,7 @@ impl Server {
 
     /// The events so far, with their streams, in the order of the alphabet.
     fn events(&self) -> Vec<(String, String)> {
-        let taken = self.taken.lock().unwrap();
+        let taken = self.taken.lock();
         let text = |notice: &Value, key: &str| notice[key].as_str().unwrap().to_owned();
         let events = taken.iter();
         let mut events: Vec<_> = events
@@ -91,7 +92,7 @@ fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() 
         server.events() == whole
     });
     let notice = |event: &str| {
-        let taken = server.taken.lock().unwrap();
+        let taken = server.taken.lock();
         let notice = taken.iter().find(|notice| notice["event"] == event);
         notice.unwrap().clone()
     };

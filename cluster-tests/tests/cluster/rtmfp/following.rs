@@ -6,12 +6,13 @@
 )]
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Error, Fallback, Item, Options, Player, Publisher, Scheme, Target};
+use parking_lot::Mutex;
 use rtmp::MessageKind;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::{SOON, Settings, ports, until, until_async};
@@ -168,7 +169,7 @@ impl Viewer {
                 Ok(player) => watch(player, &kept).await,
                 Err(error) => error,
             };
-            *told.lock().unwrap() = Some(error.to_string());
+            *told.lock() = Some(error.to_string());
         };
         Self {
             scheme,
@@ -180,9 +181,9 @@ impl Viewer {
 
     #[track_caller]
     fn newest(&self) -> u32 {
-        let error = self.error.lock().unwrap().clone();
+        let error = self.error.lock().clone();
         assert_eq!(error, None, "a viewer by {:?}", self.scheme);
-        let [pictures, _] = &*self.seen.lock().unwrap();
+        let [pictures, _] = &*self.seen.lock();
         pictures.last().map_or(0, |(number, _)| *number)
     }
 
@@ -190,7 +191,7 @@ impl Viewer {
     /// Adds violations to `faults`, and returns the numbers of frames.
     #[track_caller]
     fn judge(&self, viewer: usize, faults: &mut Vec<String>) -> [usize; 2] {
-        let seen = self.seen.lock().unwrap();
+        let seen = self.seen.lock();
         let step = u32::try_from(PICTURE.as_millis()).unwrap();
         for (what, seen) in ["picture", "sound"].iter().zip(&*seen) {
             for pair in seen.windows(2) {
@@ -227,7 +228,7 @@ async fn watch(mut player: Player, seen: &Mutex<[Seen; 2]>) -> Error {
         if message.payload.get(1) == Some(&1) {
             let number = message.payload.get(5..9).unwrap();
             let number = u32::from_be_bytes(number.try_into().unwrap());
-            seen.lock().unwrap()[place].push((number, message.time));
+            seen.lock()[place].push((number, message.time));
         }
     }
 }

@@ -63,7 +63,11 @@ pub(super) fn openapi() -> Value {
 
 /// The settings of both roles.
 pub(super) fn all_settings() -> Vec<(String, Holds)> {
-    [settings::<edge::Config>(), settings::<origin::Config>()].concat()
+    [
+        settings::<edge_config::Config>(),
+        settings::<origin_config::Config>(),
+    ]
+    .concat()
 }
 
 impl Canaries {

@@ -3,9 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::os::unix::fs::MetadataExt as _;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use model::url;
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::http::{self, read_head};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{
@@ -38,7 +39,7 @@ impl Echo {
     }
 
     fn bodies(&self) -> String {
-        self.bodies.lock().unwrap().clone()
+        self.bodies.lock().clone()
     }
 }
 
@@ -58,7 +59,7 @@ fn answer(mut socket: TcpStream, bodies: &Mutex<String>) -> std::io::Result<()> 
         .find_map(|it| it.strip_prefix("content-length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or_default()];
     socket.read_exact(&mut body)?;
-    *bodies.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&body));
+    *bodies.lock() += &format!("{}\n", String::from_utf8_lossy(&body));
     let (request, protocol) = head
         .lines()
         .next()

@@ -108,11 +108,11 @@ fn run(canaries: &Canaries, arguments: &[&str]) -> Finished {
 fn no_typing_error_in_a_configuration_shows_a_secret() {
     let canaries = Canaries::new(ports::free(1)[0]);
     let edge = format!("origins = ['host:1']\n{}", canaries.edge(true));
-    mistype::<edge::Config>(&canaries, &edge);
-    mistype::<origin::Config>(&canaries, &canaries.origin());
+    mistype::<edge_config::Config>(&canaries, &edge);
+    mistype::<origin_config::Config>(&canaries, &canaries.origin());
     let of_edge = Sources::new().or_default("origins", ["host:1"]);
-    misplace::<edge::Config>(&canaries, &of_edge);
-    misplace::<origin::Config>(&canaries, &Sources::new());
+    misplace::<edge_config::Config>(&canaries, &of_edge);
+    misplace::<origin_config::Config>(&canaries, &Sources::new());
 }
 
 #[test]

@@ -10,10 +10,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Shutdown, SocketAddr, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
@@ -163,11 +164,7 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
                     dice ^= dice >> 7;
                     dice ^= dice << 17;
                     let answer = run(edge, dice % 20, &holders, Duration::from_millis(50));
-                    *answers
-                        .lock()
-                        .unwrap_or_else(PoisonError::into_inner)
-                        .entry(answer)
-                        .or_default() += 1;
+                    *answers.lock().entry(answer).or_default() += 1;
                     attempts.tick();
                 }
             })
@@ -176,7 +173,7 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
     let mut grants = Grants::default();
     let started = Instant::now();
     let mut kills = 0;
-    let accepted = || answers.lock().unwrap().get(START).copied().unwrap_or(0);
+    let accepted = || answers.lock().get(START).copied().unwrap_or(0);
     let race_on = || {
         let before = accepted();
         until("more publishers are accepted", PLAYER, || {
@@ -205,7 +202,7 @@ fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epo
     for origin in &cluster.origins {
         grants.origin(&origin.process.stderr());
     }
-    let answers = answers.lock().unwrap_or_else(PoisonError::into_inner);
+    let answers = answers.lock();
     println!("{kills} kills of origins; the racers were told {answers:?}");
     assert!(
         answers.keys().all(|code| code.starts_with("NetStream.")),
@@ -272,7 +269,7 @@ impl Watcher {
             let _bad_socket_shows_below = raw.socket().set_read_timeout(Some(PLAYER * 2));
             loop {
                 let message = raw.read();
-                let mut seen = kept.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut seen = kept.lock();
                 match message {
                     Ok(message) => seen.take(&message),
                     Err(error) => {
@@ -290,10 +287,7 @@ impl Watcher {
     }
 
     fn look(&self) -> Watched {
-        self.seen
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.seen.lock().clone()
     }
 }
 

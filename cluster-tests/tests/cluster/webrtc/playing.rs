@@ -150,7 +150,7 @@ fn a_webhook_is_asked_once_and_told_once_about_a_session_that_moves() {
     let answered = post(site.public(0), "/live/a/whip?pass=right", &[]).unwrap();
     let publisher = answered.connect_to(probe.announced()).keep();
     let calls = || {
-        let forms = forms.lock().unwrap();
+        let forms = forms.lock();
         let own = forms
             .iter()
             .filter(|it| it.split('&').any(|it| it == "name=a"));

@@ -12,11 +12,11 @@ use node::metrics::Metrics;
 use tokio::time::timeout;
 
 use super::{Query, Status};
-use crate::cluster::apps;
-use crate::limits::INSTANCES_LISTED_BYTES;
-use crate::observe::metrics::EdgeMetrics;
-use crate::observe::tally::Counts;
-use crate::session::client::{ClientsReport, millis};
+use edge_cluster::apps;
+use edge_config::limits::INSTANCES_LISTED_BYTES;
+use edge_observe::metrics::EdgeMetrics;
+use edge_observe::tally::Counts;
+use edge_session::client::{ClientsReport, millis};
 
 /// How long an answer waits for the effect of a kick or a ban. The origin waits 3 s for the answer.
 const EFFECT_TIMEOUT: Duration = Duration::from_millis(2_500);

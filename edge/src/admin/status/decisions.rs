@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
 use super::{Query, Status};
-use crate::session::neutral::Target;
+use edge_session::neutral::Target;
 
 /// A change of keys or bans that waits for an origin.
 pub(crate) struct ToOrigin {

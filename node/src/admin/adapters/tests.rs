@@ -1,7 +1,8 @@
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use axum::body::{Body, to_bytes};
 use axum::http::Request;
+use parking_lot::Mutex;
 use tower::ServiceExt as _;
 
 use super::*;
@@ -12,7 +13,7 @@ async fn adapt(request: &str, reply: ApiReply) -> (String, String) {
     let saw = seen.clone();
     let router = routes(Arc::new(move |call| {
         let body = String::from_utf8_lossy(&call.body);
-        *saw.lock().unwrap() = format!("{} {} {body}", call.method, call.target);
+        *saw.lock() = format!("{} {} {body}", call.method, call.target);
         Box::pin(std::future::ready(reply.clone()))
     }));
     let mut words = request.splitn(3, ' ');
@@ -24,7 +25,7 @@ async fn adapt(request: &str, reply: ApiReply) -> (String, String) {
         .unwrap();
     let status = response.status().as_u16();
     let body = to_bytes(response.into_body(), 1 << 20).await.unwrap();
-    let seen = seen.lock().unwrap().clone();
+    let seen = seen.lock().clone();
     (seen, format!("{status} {}", String::from_utf8_lossy(&body)))
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use model::{StreamKey, VhostName};
 use selvage_jobs::wire::Role::{Reserve, Standby, Worker};
-use selvage_jobs::wire::{Command, JobId, Plan, Report, Role, State, Status};
+use selvage_jobs::wire::{JobId, Report, Role, State, Status};
 use selvage_jobs::{Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
 
 const SECOND: Duration = Duration::from_secs(1);

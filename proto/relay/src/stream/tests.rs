@@ -12,13 +12,13 @@ struct Recorder(Mutex<Vec<Event<()>>>);
 
 impl Output<()> for Recorder {
     fn handle(&self, _: SubscriptionId, event: Event<()>) {
-        self.0.lock().unwrap().push(event);
+        self.0.lock().push(event);
     }
 }
 
 impl Recorder {
     fn take(&self) -> Vec<Event<()>> {
-        std::mem::take(&mut *self.0.lock().unwrap())
+        std::mem::take(&mut *self.0.lock())
     }
 
     /// The names of the events since the last call.

@@ -260,10 +260,7 @@ impl Calls {
         let Some(call) = call.filter(|it| it.way == Some(request.way)) else {
             return;
         };
-        let cause = response
-            .as_ref()
-            .err()
-            .and_then(|it| Cause::of(&it.info));
+        let cause = response.as_ref().err().and_then(|it| Cause::of(&it.info));
         let response = match (cause, carrier) {
             (Some(Cause::Unreachable | Cause::Lost | Cause::UnknownClient), Some(carrier)) => {
                 return self.set_aside(carrier, now);
@@ -314,11 +311,7 @@ impl Calls {
     fn attached(&mut self, carrier: usize, response: Result<Value, Box<Status>>, now: Instant) {
         let attached = match response {
             Ok(value) => Attached::of(&value),
-            Err(status)
-                if Cause::of(&status.info) == Some(Cause::Application) =>
-            {
-                None
-            }
+            Err(status) if Cause::of(&status.info) == Some(Cause::Application) => None,
             Err(_) => return self.set_aside(carrier, now),
         };
         let identity = attached.map(|it| (it.instance, it.client));

@@ -1,9 +1,10 @@
 //! The push of the first stream, and what its destination receives.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex};
 
 use client::{Item, Options, Player, Target};
+use parking_lot::Mutex;
 use rtmp::MessageKind;
 use selvage_cluster_tests::lab::{Cluster, SOON, until_async};
 
@@ -42,7 +43,7 @@ impl Destination {
                 {
                     let phase = stage.phase.load(Ordering::Relaxed);
                     let number = number_of(&arrival.message.payload);
-                    seen.lock().unwrap().push((number, phase));
+                    seen.lock().push((number, phase));
                 }
             }
         });
@@ -50,7 +51,7 @@ impl Destination {
 
     pub(super) async fn until_past(&self, frame: u32) {
         until_async(&format!("the push goes past {frame}"), SOON, || {
-            let seen = self.seen.lock().unwrap();
+            let seen = self.seen.lock();
             seen.last().is_some_and(|(number, _)| *number > frame)
         })
         .await;
@@ -60,7 +61,7 @@ impl Destination {
     /// the next worker begins at the newest key frame. `edges` is the number of phases that restart edges.
     #[track_caller]
     pub(super) fn judge(&self, edges: usize) {
-        let seen = self.seen.lock().unwrap();
+        let seen = self.seen.lock();
         let mut moves = Vec::new();
         for pair in seen.windows(2) {
             let ((before, _), (after, phase)) = (pair[0], pair[1]);

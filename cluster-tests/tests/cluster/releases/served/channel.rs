@@ -33,8 +33,11 @@ pub(super) fn write(server: &Server, written: &Path) {
     );
     let key = channel["key"].as_str().unwrap();
     server.admin(&format!("channel poster set play {}", poster_file("png")));
-    let [link, revoked] = ["Parents", "Mistake"]
-        .map(|label| api.must(&format!(r#"POST /channels/play/links {{"label":"{label}"}}"#)));
+    let [link, revoked] = ["Parents", "Mistake"].map(|label| {
+        api.must(&format!(
+            r#"POST /channels/play/links {{"label":"{label}"}}"#
+        ))
+    });
     let id = revoked["id"].as_str().unwrap();
     api.must(&format!("DELETE /channels/play/links/{id}"));
     let mut notes = json!({"key": key, "link": link["key"], "revoked": revoked["key"]});
@@ -125,7 +128,12 @@ fn observe(server: &Server, notes: &Value) -> Value {
         let request = Request::new("GET", &format!("{path}{separator}key={key}"));
         request.send(server.rtmp).unwrap()
     };
-    let session = |name| format!("/recordings/live/play.flv?publish={}", notes["sessions"][name]);
+    let session = |name| {
+        format!(
+            "/recordings/live/play.flv?publish={}",
+            notes["sessions"][name]
+        )
+    };
     let paths = [
         "/selvage/poster/live/play".to_owned(),
         "/recordings/live/play_360p.flv".to_owned(),
@@ -135,8 +143,18 @@ fn observe(server: &Server, notes: &Value) -> Value {
     let statuses = |key| paths.each_ref().map(|path| get(path, key).status);
     let [poster, rendition, named, _] = paths.each_ref().map(|it| get(it, text(&notes["link"])));
     let channel = api.ask("GET /channels/play").1;
-    let fields = ["title", "description", "off_air_text", "private", "record", "links"];
-    let mut channel: Value = fields.map(|it| (it, channel[it].clone())).into_iter().collect();
+    let fields = [
+        "title",
+        "description",
+        "off_air_text",
+        "private",
+        "record",
+        "links",
+    ];
+    let mut channel: Value = fields
+        .map(|it| (it, channel[it].clone()))
+        .into_iter()
+        .collect();
     let rules = api.ask("GET /jobs").1;
     let mut rules = rules["rules"].as_array().into_iter().flatten();
     let fallback = rules.find(|it| it["name"] == "play.fallback");

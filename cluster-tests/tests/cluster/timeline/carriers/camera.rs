@@ -3,8 +3,8 @@
 use std::fmt::Write as _;
 use std::io::{self, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::http::read_head;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
 
@@ -50,12 +50,7 @@ fn converse(mut socket: TcpStream, cases: &Mutex<Vec<Case>>) -> io::Result<()> {
         let last = url.rsplit('/').next().unwrap();
         let (mut status, mut lines, mut body) = ("200 OK", String::new(), String::new());
         match method {
-            "DESCRIBE" => match cases
-                .lock()
-                .unwrap()
-                .extract_if(.., |it| it.name == last)
-                .next()
-            {
+            "DESCRIBE" => match cases.lock().extract_if(.., |it| it.name == last).next() {
                 Some(case) => {
                     encoder = case.encoder;
                     lines = format!("Content-Type: application/sdp\r\nContent-Base: {url}/\r\n");

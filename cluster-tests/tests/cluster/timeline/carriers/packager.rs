@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write as _;
 use std::net::SocketAddr;
-use std::sync::Mutex;
 
+use parking_lot::Mutex;
 use selvage_cluster_tests::lab::http::read_head;
 
 use super::serve;
@@ -42,7 +42,7 @@ pub(super) fn start(cases: &[Case]) -> SocketAddr {
             .split(' ')
             .nth(1)
             .and_then(|it| it[1..].split_once('/'));
-        let body = path.and_then(|(name, file)| streams.lock().unwrap().get_mut(name)?.get(file));
+        let body = path.and_then(|(name, file)| streams.lock().get_mut(name)?.get(file));
         let status = if body.is_some() {
             "200 OK"
         } else {

@@ -1,0 +1,145 @@
+//! Clients that use a stream of an instance without a connection to it: HTTP viewers, and clients of other instances. The
+//! script accepts, rejects and disconnects them, but cannot call them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use fabric::v1::{Answer, to_app};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+
+use super::{Apps, ClientEvent, Dismissal, Entering, Folders, Request, Wish};
+
+/// The visitors of all applications. Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Visitors(Arc<Inner>);
+
+#[derive(Debug, Default)]
+struct Inner {
+    last: AtomicU64,
+    verdicts: Mutex<HashMap<u64, watch::Sender<Option<Verdict>>>>,
+}
+
+/// A visitor. The script's `onDisconnect` is called when it is dropped.
+pub struct Visitor {
+    apps: Apps,
+    number: u64,
+    verdict: watch::Receiver<Option<Verdict>>,
+}
+
+/// What a script has decided about a visitor.
+#[derive(Clone, Debug)]
+pub enum Verdict {
+    Accepted(Folders),
+    /// It is rejected or disconnected, for this reason.
+    Dismissed(Dismissal),
+}
+
+/// The first number of a visitor, which no shard draws.
+const FIRST: u64 = 1 << 62;
+
+impl Apps {
+    /// Presents a client to the script.
+    pub fn visit(&self, entering: Entering) -> Visitor {
+        let number = FIRST + self.visitors.0.last.fetch_add(1, Ordering::Relaxed);
+        let (sender, verdict) = watch::channel(None);
+        self.visitors.verdicts().insert(number, sender);
+        self.send(number, Request::Enter(Box::new(entering)));
+        Visitor {
+            apps: self.clone(),
+            number,
+            verdict,
+        }
+    }
+}
+
+impl Visitors {
+    pub(super) const fn is_visitor(client: u64) -> bool {
+        client >= FIRST
+    }
+
+    /// Takes what a script wants of a visitor. Returns the answer, if the script waits for one.
+    pub(super) fn handle(&self, event: ClientEvent) -> Option<Request> {
+        let verdict = match event.wish {
+            Wish::Accept(folders) => Verdict::Accepted(folders),
+            // The new folders apply to the visitor's next stream.
+            Wish::Grant(folders) => {
+                let verdicts = self.verdicts();
+                verdicts.get(&event.client)?.send_modify(|verdict| {
+                    if let Some(Verdict::Accepted(before)) = verdict {
+                        *before = folders;
+                    }
+                });
+                return None;
+            }
+            Wish::Reject { dismissal, .. } | Wish::Close(dismissal) => {
+                Verdict::Dismissed(dismissal)
+            }
+            Wish::Call {
+                request: request @ 1..,
+                ..
+            } => {
+                let why =
+                    "This client cannot be called: it has no RTMP connection to this instance.";
+                return Some(Request::Event(to_app::Event::Answer(Answer {
+                    request,
+                    result: false,
+                    value: amf::amf0::write_all(&[why.into()]).unwrap_or_default(),
+                })));
+            }
+            Wish::Call { .. }
+            | Wish::OmitBandwidthDone
+            | Wish::Limit(_)
+            | Wish::Answer { .. }
+            | Wish::Insert { .. }
+            | Wish::Evict(_)
+            | Wish::SecondObjects(_)
+            | Wish::Forget => return None,
+        };
+        self.verdicts()
+            .get(&event.client)?
+            .send_replace(Some(verdict));
+        None
+    }
+
+    fn verdicts(&self) -> MutexGuard<'_, HashMap<u64, watch::Sender<Option<Verdict>>>> {
+        self.0.verdicts.lock()
+    }
+}
+
+impl Visitor {
+    /// Waits until the script has accepted or rejected the visitor.
+    pub async fn verdict(&self) -> Verdict {
+        self.until(Some).await
+    }
+
+    /// Resolves when the script has disconnected the visitor, with the reason.
+    pub async fn dismissed(self: Arc<Self>) -> Dismissal {
+        let dismissal = |verdict| match verdict {
+            Verdict::Dismissed(why) => Some(why),
+            Verdict::Accepted(_) => None,
+        };
+        self.until(dismissal).await
+    }
+
+    async fn until<T>(&self, pick: impl Fn(Verdict) -> Option<T>) -> T {
+        let mut verdicts = self.verdict.clone();
+        loop {
+            let verdict = verdicts.borrow_and_update().clone();
+            if let Some(picked) = verdict.and_then(&pick) {
+                return picked;
+            }
+            // The sender lives as long as the visitor.
+            let _ = verdicts.changed().await;
+        }
+    }
+}
+
+impl Drop for Visitor {
+    fn drop(&mut self) {
+        self.apps.visitors.verdicts().remove(&self.number);
+        let left = to_app::Event::Left(to_app::Left {});
+        self.apps.send(self.number, Request::Event(left));
+    }
+}

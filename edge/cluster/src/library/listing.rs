@@ -1,0 +1,312 @@
+//! Asks all origins for the segments of a recording, and joins their answers by the catalog.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use api::sessions::Reports;
+use fabric::v1::{CatalogRow, RecordingList, RecordingQuery};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use model::StreamKey;
+use recording::limits::PIECE_MS_MAX;
+use recording::{Catalog, Piece, Timeline, packed};
+use tokio::time::Instant;
+use tonic::Status;
+use tracing::debug;
+
+use super::{Audience, Client, Found, Library, PATIENCE};
+
+/// How long other origins may take once the answers have what the catalog lists.
+pub(super) const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The timeout for the first origin's answer if the edge has no cached list. A busy origin can take several seconds.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// A refresh asks for segments that began up to this long before the last known one, in milliseconds. Copies may arrive late.
+const LATE_MS: u64 = 60_000;
+
+/// What the origins have said about a recording.
+#[derive(Clone, Default)]
+pub(super) struct Listing {
+    /// With the hidden sessions.
+    pub(super) found: Found,
+    /// Without them.
+    shown: Found,
+    reports: Reports,
+    /// All origins and the object store have answered.
+    pub(super) is_complete: bool,
+    /// An origin is still reading what is needed: ask again.
+    pub(super) is_preparing: bool,
+    revision: Option<u64>,
+}
+
+impl Listing {
+    pub(super) fn found_by(&self, audience: Audience) -> Found {
+        match audience {
+            Audience::Viewer => self.shown.clone(),
+            Audience::Operator => self.found.clone(),
+        }
+    }
+}
+
+/// The answers of some origins together.
+#[derive(Default)]
+struct Answers {
+    head: RecordingList,
+    pieces: Vec<Piece>,
+    bytes: u64,
+    newest: Option<Piece>,
+    catalog: Option<(u64, Catalog)>,
+    reports: Reports,
+    unanswered: usize,
+    has_answer: bool,
+    /// An origin may remove old segments.
+    may_lose: bool,
+}
+
+impl Library {
+    /// Lists a recording. Unless `is_whole`, the origins are asked only for what is newer than `before`.
+    pub(super) async fn ask_all(
+        &self,
+        key: &StreamKey,
+        before: Option<Listing>,
+        is_whole: bool,
+        follows: bool,
+    ) -> Listing {
+        let before = before.unwrap_or_default();
+        let known = before.found.timeline.entries();
+        let last = known.last().filter(|_| !is_whole);
+        let mut since_ms = last.map_or(0, |last| last.piece.wall_ms.saturating_sub(LATE_MS));
+        let bytes = if since_ms > 0 {
+            before.found.timeline.bytes()
+        } else {
+            0
+        };
+        let query = |since_ms| RecordingQuery {
+            key: Some(key.into()),
+            since_ms,
+            follows,
+            packed: true,
+            ..RecordingQuery::default()
+        };
+        let timeout = match known.is_empty() {
+            true => FIRST_TIMEOUT,
+            false => PATIENCE,
+        };
+        let mut answers = self.collect(key, query(since_ms), bytes, timeout).await;
+        if since_ms > 0 && answers.catalog.is_some() && answers.revision() != before.revision {
+            // A new session may have any wall time.
+            since_ms = 0;
+            answers = self.collect(key, query(0), 0, timeout).await;
+        }
+        // What was known counts unless all stores have said that it is gone.
+        let still_there = match (answers.is_complete(), answers.head.oldest_ms) {
+            (false, _) => 0..u64::MAX,
+            (true, 0) => 0..0,
+            (true, oldest_ms) => oldest_ms..since_ms,
+        };
+        if since_ms > 0 || answers.catalog.is_some() {
+            let known = known.iter().map(|entry| entry.piece);
+            let known = known.filter(|piece| still_there.contains(&piece.wall_ms));
+            answers.pieces.extend(known);
+        }
+        if !answers.has_answer && !known.is_empty() {
+            return Listing {
+                is_complete: false,
+                ..before
+            };
+        }
+        // A majority has the newest marks.
+        if answers.unanswered >= answers.reports.certain {
+            answers.reports.remember(&before.reports);
+        }
+        answers.join()
+    }
+
+    /// `known_bytes` is the size of the segments before `query.since_ms`. `timeout` bounds the wait for the first answer.
+    async fn collect(
+        &self,
+        key: &StreamKey,
+        query: RecordingQuery,
+        known_bytes: u64,
+        timeout: Duration,
+    ) -> Answers {
+        let asked = self
+            .origins(key)
+            .into_iter()
+            .map(|origin| list(origin, query.clone()));
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        let mut answers = Answers {
+            unanswered: asked.len(),
+            bytes: known_bytes,
+            ..Answers::default()
+        };
+        let began = Instant::now();
+        let mut until = began + timeout;
+        while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
+            match answer {
+                Ok(lists) => {
+                    answers.add(lists);
+                    until = until.min((began + PATIENCE).max(Instant::now() + OTHERS_TIMEOUT));
+                    if answers
+                        .listed()
+                        .is_none_or(|listed| answers.bytes >= listed.bytes)
+                    {
+                        until = until.min(Instant::now() + OTHERS_TIMEOUT);
+                    }
+                }
+                Err(status) => {
+                    debug!(stream = %key, why = status.message(), "an origin does not say what it has recorded");
+                }
+            }
+        }
+        answers
+    }
+}
+
+impl Answers {
+    fn add(&mut self, lists: Vec<RecordingList>) {
+        self.unanswered -= 1;
+        self.has_answer = true;
+        self.reports
+            .add(lists.first().and_then(|it| it.sessions.as_ref()));
+        for list in lists {
+            let named = list
+                .pieces
+                .iter()
+                .filter_map(|name| name.parse::<Piece>().ok());
+            for piece in named.chain(packed::unpack(&list.packed).unwrap_or_default()) {
+                self.bytes = self.bytes.saturating_add(piece.bytes);
+                self.pieces.push(piece);
+            }
+            self.newest = self.newest.max(list.newest.parse().ok());
+            if let Some(row) = &list.catalog {
+                self.add_catalog(row);
+            }
+            self.may_lose |= !list.keeps_all;
+            let head = &mut self.head;
+            if list.oldest_ms > 0 && (head.oldest_ms == 0 || list.oldest_ms < head.oldest_ms) {
+                head.oldest_ms = list.oldest_ms;
+            }
+            head.published |= list.published;
+            head.recording |= list.recording;
+            head.preparing |= list.preparing;
+            head.is_file |= list.is_file;
+            head.store_is_slow |= list.store_is_slow;
+            head.unplayable = list.unplayable.max(std::mem::take(&mut head.unplayable));
+            head.store_error = list.store_error.max(std::mem::take(&mut head.store_error));
+        }
+    }
+
+    /// An origin may be behind: the newest row counts, and the greatest bound.
+    fn add_catalog(&mut self, row: &CatalogRow) {
+        let Some(other) = api::recordings::catalog(row) else {
+            return;
+        };
+        let (bound, start) = (other.bound, other.start);
+        let (version, known) = self
+            .catalog
+            .get_or_insert_with(|| (row.version, other.clone()));
+        if bound > known.bound {
+            (known.bound, known.start) = (bound, start);
+        }
+        known.last = known.last.max(other.last);
+        if row.version > *version {
+            (*version, known.recording) = (row.version, other.recording);
+        }
+    }
+
+    fn listed(&self) -> Option<recording::Summary> {
+        self.catalog.as_ref()?.1.recording.summary()
+    }
+
+    fn revision(&self) -> Option<u64> {
+        Some(self.catalog.as_ref()?.1.recording.revision())
+    }
+
+    fn store_fails(&self) -> bool {
+        self.head.store_is_slow || !self.head.store_error.is_empty()
+    }
+
+    fn is_complete(&self) -> bool {
+        self.unanswered == 0 && !self.store_fails()
+    }
+
+    fn join(self) -> Listing {
+        let (listed, revision) = (self.listed(), self.revision());
+        let (is_complete, store_fails) = (self.is_complete(), self.store_fails());
+        let head = self.head;
+        let catalog = self.catalog.filter(|_| !head.is_file);
+        let mut catalog = catalog.map(|(_, catalog)| catalog).unwrap_or_default();
+        let grouping = self.reports.grouping.clone();
+        catalog.marks = grouping.marks.clone();
+        let timeline = Timeline::of(&catalog, self.pieces);
+        let timeline = Arc::new(match head.is_file {
+            true => timeline,
+            false => timeline.numbered(&catalog, !self.may_lose),
+        });
+        let is_empty = timeline.entries().is_empty();
+        // The catalog of one origin may have a segment that another one had not written when it answered.
+        let slack_ms = if head.recording && !is_empty {
+            PIECE_MS_MAX
+        } else {
+            0
+        };
+        let lacks = listed.is_some_and(|it| it.duration_ms > timeline.duration_ms() + slack_ms);
+        let lacks = lacks && !head.is_file;
+        let is_uncertain = self.reports.certain == 0 && !is_empty && !head.is_file;
+        let why = if is_uncertain {
+            Some("the origins with this recording are starting: try again")
+        } else if store_fails && (lacks || is_empty) {
+            Some("the object store with this recording is unavailable: try again")
+        } else if self.unanswered > 0 && lacks && is_empty {
+            Some("the origins with this recording do not answer: try again")
+        } else if is_empty && head.preparing {
+            Some("the file is still being written or read: try again")
+        } else {
+            None
+        };
+        let mut found = Found {
+            grouping,
+            is_live: head.published,
+            is_recorded: head.recording,
+            last_publish: catalog.last,
+            is_unavailable: why.is_some() || !self.has_answer,
+            unplayable: why
+                .or(Some(&*head.unplayable).filter(|it| !it.is_empty()))
+                .map(Arc::from),
+            ..Found::default()
+        };
+        if why.is_none() {
+            found.is_growing = head.recording
+                || timeline.may_grow(&catalog, head.published, node::clock::now_ms());
+            let with_newest = self.newest.map(|newest| {
+                let all = timeline.entries().iter().map(|entry| entry.piece);
+                Arc::new(Timeline::of(&catalog, all.chain([newest])))
+            });
+            found.newest = with_newest.unwrap_or_else(|| timeline.clone());
+            found.timeline = timeline;
+        }
+        let is_slow = why.is_some() && head.store_is_slow && head.store_error.is_empty();
+        Listing {
+            shown: found.for_viewers(),
+            found,
+            reports: self.reports,
+            is_complete,
+            is_preparing: is_slow || is_uncertain || is_empty && head.preparing,
+            revision,
+        }
+    }
+}
+
+pub(super) async fn list(
+    mut origin: Client,
+    query: RecordingQuery,
+) -> Result<Vec<RecordingList>, Status> {
+    let mut messages = origin.list(query).await?.into_inner();
+    let mut lists = Vec::new();
+    while let Some(list) = messages.message().await? {
+        lists.push(list);
+    }
+    Ok(lists)
+}

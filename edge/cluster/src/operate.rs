@@ -1,0 +1,97 @@
+//! Sends requests of the admin API to an origin.
+
+use std::time::Duration;
+
+use api::Error;
+use fabric::v1::operate_client::OperateClient;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use node::admin::{ApiCall, ApiReply, Content};
+use node::metrics::Timed;
+use tokio::time::Instant;
+use tonic::transport::Channel;
+
+use super::channels::Channels;
+
+/// How long origins may take to say whether they have a leader.
+const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long the chosen origin may take: it waits for the Raft log and for other nodes.
+pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long the chosen origin may take for a deployment, which the Raft log stores in steps.
+pub const DEPLOY_TIMEOUT: Duration = Duration::from_secs(40);
+
+/// The origin that gets a request. No other one gets it, since a change without a response may have been made.
+pub struct Origin {
+    channel: Timed<Channel>,
+}
+
+impl Origin {
+    /// The first origin that has a leader, or else any. A paused origin is not chosen: it would carry out the
+    /// request when it wakes, and might delete a later recording.
+    pub async fn choose(channels: &Channels) -> Result<Self, Error> {
+        let ask = |(_, channel): (_, Timed<Channel>)| async move {
+            let mut client = OperateClient::new(channel.clone());
+            let reply = client.call(fabric::v1::ApiCall::default()).await.ok()?;
+            Some((Self { channel }, reply.get_ref().status == 200))
+        };
+        let mut asked: FuturesUnordered<_> = channels.all().into_iter().map(ask).collect();
+        let (until, mut any) = (Instant::now() + CHOICE_TIMEOUT, None);
+        while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
+            match answer {
+                Some((origin, true)) => return Ok(origin),
+                Some((origin, false)) => any = Some(origin),
+                None => {}
+            }
+        }
+        any.ok_or_else(|| Error::Unavailable("no origin answers".into()))
+    }
+
+    pub async fn call(self, call: ApiCall) -> Result<ApiReply, Error> {
+        let ApiCall {
+            method,
+            target,
+            body,
+            may_export,
+        } = call;
+        let mut client =
+            OperateClient::new(self.channel).max_decoding_message_size(api::MESSAGE_MAX);
+        let reply = client
+            .call(fabric::v1::ApiCall {
+                method,
+                target,
+                body,
+                may_export,
+            })
+            .await;
+        let reply = reply
+            .map_err(|status| Error::Unavailable(status.message().to_owned()))?
+            .into_inner();
+        Ok(ApiReply {
+            status: reply.status.try_into().unwrap_or(500),
+            body: reply.body,
+            content: match (reply.is_segment, reply.is_csv) {
+                (true, _) => Content::Segment,
+                (false, true) => Content::Csv,
+                (false, false) => Content::Json,
+            },
+        })
+    }
+}
+
+/// The response to a request that an origin answers within `timeout`, or an error response.
+pub async fn within(
+    timeout: Duration,
+    reply: impl Future<Output = Result<ApiReply, Error>>,
+) -> ApiReply {
+    let late = |_| {
+        Err(Error::Unavailable(
+            "the origin takes too long; a change may still be made".into(),
+        ))
+    };
+    let reply = tokio::time::timeout(timeout, reply)
+        .await
+        .unwrap_or_else(late);
+    reply.unwrap_or_else(|error| ApiReply::of(Err(error.into_parts())))
+}

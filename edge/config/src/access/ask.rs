@@ -1,0 +1,264 @@
+//! The back end that decides about access.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use access::ask;
+use node::config::{Invalid, Secret};
+use reqwest::Url;
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::May;
+
+/// A back end that is asked about what no rule and no token allows.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Ask {
+    /// Its address: `http://127.0.0.1:8000/on_publish`.
+    #[serde(serialize_with = "without_secrets")]
+    pub url: Option<Secret>,
+    /// The language that it speaks.
+    pub style: Style,
+    /// The HTTP method of requests in the style `nginx-rtmp`.
+    pub method: Method,
+    /// What it decides about: `publish`, `play`.
+    pub about: Vec<May>,
+    /// How long it may take.
+    #[serde(with = "node::config::duration")]
+    pub timeout: Duration,
+    /// A file with the authorities that sign its certificate, instead of those that browsers trust.
+    #[serde(deserialize_with = "node::config::path")]
+    pub ca: Option<PathBuf>,
+    /// The address for questions about viewers, if that is another.
+    #[serde(serialize_with = "without_secrets")]
+    pub play_url: Option<Secret>,
+    /// How often the back end is asked again about what it has allowed.
+    #[serde(with = "node::config::duration_option")]
+    pub again: Option<Duration>,
+    /// The address for these questions, if that is another.
+    #[serde(serialize_with = "without_secrets")]
+    pub again_url: Option<Secret>,
+    /// How long a yes for a viewer counts for others with the same link.
+    #[serde(with = "node::config::duration_option")]
+    pub remember: Option<Duration>,
+    /// The address that is told when something ends that the back end has allowed.
+    #[serde(serialize_with = "without_secrets")]
+    pub done_url: Option<Secret>,
+    /// The address that is told about viewers, if that is another.
+    #[serde(serialize_with = "without_secrets")]
+    pub play_done_url: Option<Secret>,
+    /// The address that is told when the recording of a publish is complete that the back end has allowed.
+    #[serde(serialize_with = "without_secrets")]
+    pub record_done_url: Option<Secret>,
+    /// The secret that questions and notices are signed with.
+    pub secret: Option<Secret>,
+}
+
+/// The language of a back end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Style {
+    /// JSON of this server.
+    #[default]
+    Selvage,
+    /// As nginx-rtmp asks.
+    NginxRtmp,
+    /// As SRS asks.
+    Srs,
+    /// As MediaMTX asks.
+    #[serde(rename = "mediamtx")]
+    MediaMtx,
+    /// As OvenMediaEngine asks.
+    #[serde(rename = "ovenmediaengine")]
+    OvenMediaEngine,
+}
+
+/// How a form is sent, as `notify_method` of nginx-rtmp.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Method {
+    /// In the body.
+    #[default]
+    Post,
+    /// In the query.
+    Get,
+}
+
+impl Default for Ask {
+    fn default() -> Self {
+        Self {
+            url: None,
+            style: Style::default(),
+            method: Method::default(),
+            about: Vec::new(),
+            timeout: Duration::from_secs(3),
+            ca: None,
+            play_url: None,
+            again: None,
+            again_url: None,
+            remember: None,
+            done_url: None,
+            play_done_url: None,
+            record_done_url: None,
+            secret: None,
+        }
+    }
+}
+
+impl From<Style> for ask::Style {
+    fn from(style: Style) -> Self {
+        match style {
+            Style::Selvage => Self::Selvage,
+            Style::NginxRtmp => Self::NginxRtmp,
+            Style::Srs => Self::Srs,
+            Style::MediaMtx => Self::MediaMtx,
+            Style::OvenMediaEngine => Self::OvenMediaEngine,
+        }
+    }
+}
+
+impl Ask {
+    pub(super) fn validate(&self) -> Result<(), Invalid> {
+        let is_known = |may: &May| matches!(may, May::Publish | May::Play);
+        if self.about.is_empty() != self.url.is_none() || !self.about.iter().all(is_known) {
+            let expected = "publish, play or both, together with ask.url";
+            let about = format!("{:?}", self.about);
+            return Err(Invalid::new("ask.about", about, expected));
+        }
+        let others = [
+            ("ask.play_url", &self.play_url),
+            ("ask.again_url", &self.again_url),
+            ("ask.done_url", &self.done_url),
+            ("ask.play_done_url", &self.play_done_url),
+            ("ask.record_done_url", &self.record_done_url),
+        ];
+        for (key, url) in std::iter::once(("ask.url", &self.url)).chain(others) {
+            if url
+                .as_ref()
+                .is_some_and(|url| http_url(url.expose()).is_none())
+            {
+                let expected = "an address such as http://127.0.0.1:8000/on_publish";
+                return Err(Invalid::new(key, "***", expected));
+            }
+        }
+        if let Some((key, _)) = others.iter().find(|(_, url)| url.is_some())
+            && self.url.is_none()
+        {
+            return Err(Invalid::new(*key, "***", "ask.url beside it"));
+        }
+        if let Some(again) = self.again.filter(|again| *again < AGAIN_MIN) {
+            let again = node::config::format_duration(again);
+            return Err(Invalid::new("ask.again", again, "at least 1s, or off"));
+        }
+        if let Some(remember) = self.remember
+            && !self.about.contains(&May::Play)
+        {
+            let remember = node::config::format_duration(remember);
+            let expected = "play in ask.about, because only answers about viewers are remembered";
+            return Err(Invalid::new("ask.remember", remember, expected));
+        }
+        if self.method == Method::Get && self.style != Style::NginxRtmp {
+            let expected = "post, because only the style nginx-rtmp can be sent by GET";
+            return Err(Invalid::new("ask.method", "get", expected));
+        }
+        let style = ask::Style::from(self.style);
+        if self.secret.is_some() && !style.has_signature() {
+            let expected =
+                "nothing, because only the styles selvage and ovenmediaengine are signed";
+            return Err(Invalid::new("ask.secret", "***", expected));
+        }
+        let (has_ends, has_recordings) = (style.has_ends(), style.has_recordings());
+        let done = [
+            ("ask.done_url", &self.done_url, has_ends),
+            ("ask.play_done_url", &self.play_done_url, has_ends),
+            ("ask.record_done_url", &self.record_done_url, has_recordings),
+        ];
+        for (key, url, is_known) in done {
+            if url.is_some() && !is_known {
+                let expected = if self.style == Style::MediaMtx {
+                    "nothing, because back ends for MediaMTX know no such notice"
+                } else {
+                    "nothing, because back ends for OvenMediaEngine know no such notice"
+                };
+                return Err(Invalid::new(key, "***", expected));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Writes only scheme, host and port of a URL: webhooks are protected by logins, queries and secret paths.
+#[allow(clippy::ref_option, reason = "serde passes the field")]
+pub(super) fn without_secrets<S: Serializer>(
+    url: &Option<Secret>,
+    to: S,
+) -> Result<S::Ok, S::Error> {
+    let public = |url: &Secret| model::url::public(url.expose());
+    url.as_ref().map(public).serialize(to)
+}
+
+/// Parses a URL with `http` or `https`, as the HTTP client does.
+pub fn http_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    matches!(url.scheme(), "http" | "https").then_some(url)
+}
+
+/// The least time between questions about the same client.
+const AGAIN_MIN: Duration = Duration::from_secs(1);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_setting_is_named_with_what_is_expected() {
+        let of = |toml: &str| {
+            let ask: Ask = toml::from_str(toml).unwrap();
+            let invalid = ask.validate().err();
+            invalid
+                .map(|invalid| format!("{invalid:?}"))
+                .unwrap_or_default()
+        };
+        let asks = "url = 'http://127.0.0.1/'\nabout = ['publish']\n";
+        for right in ["", "again = '30s'", "secret = 's'", "again = 'off'"] {
+            assert_eq!(of(&format!("{asks}{right}")), "", "{right}");
+        }
+        for (wrong, expected) in [
+            ("style = 'srs'\nsecret = 's3cret'", "ovenmediaengine"),
+            ("method = 'get'", "nginx-rtmp"),
+            ("again = '0s'", "at least 1s"),
+            ("remember = '10s'", "play in ask.about"),
+            ("again_url = 'host:8000'", "http://127.0.0.1:8000"),
+            ("style = 'mediamtx'\ndone_url = 'http://x'", "MediaMTX"),
+            (
+                "style = 'ovenmediaengine'\nrecord_done_url = 'http://x'",
+                "OvenMediaEngine know",
+            ),
+        ] {
+            let said = of(&format!("{asks}{wrong}"));
+            assert!(said.contains(expected), "{wrong}: {said}");
+            assert!(!said.contains("s3cret"), "{said}");
+        }
+        let alone = of("play_done_url = 'http://x'");
+        assert!(alone.contains("ask.url beside it"), "{alone}");
+    }
+
+    #[test]
+    fn secrets_in_addresses_are_not_logged() {
+        for (url, shown) in [
+            ("http://host:8000/s3cret", "http://host:8000/***"),
+            ("http://host/ask?key=s3cret", "http://host/***"),
+            ("https://amy:s3cret@host/a@b", "https://***"),
+            ("http://amy:s3@cret@host", "http://***@host"),
+            ("s3cret@host", "***"),
+            ("http://amy:s3/cret@host", "http://***"),
+        ] {
+            let ask = Ask {
+                url: Some(url.into()),
+                ..Ask::default()
+            };
+            let logged = serde_json::to_value(&ask).unwrap();
+            assert_eq!(logged["url"], shown, "{url}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The settings of SRT at the edge's own port.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use node::config::{Invalid, Secret, format_duration};
+use serde::{Deserialize, Serialize};
+use srt::Passphrase;
+
+use super::access::{KeyFileError, read_file};
+
+/// The longest latency, also if a caller asks for more. A player's connection keeps the packets of this time.
+pub const LATENCY_MAX: Duration = Duration::from_secs(20);
+
+/// SRT clients.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Srt {
+    /// Whether SRT is served.
+    pub enabled: bool,
+    /// The least time for which a lost packet is asked for again. Callers may ask for more.
+    #[serde(with = "node::config::duration")]
+    pub latency: Duration,
+    /// A file with the passphrase that every caller must use. Without it, calls are not encrypted.
+    #[serde(deserialize_with = "node::config::secret_file")]
+    pub passphrase_file: Option<PathBuf>,
+}
+
+/// Why `srt.passphrase_file` is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum PassphraseError {
+    /// The file cannot be read.
+    #[error("srt.passphrase_file")]
+    File(#[source] KeyFileError),
+    /// No caller could use its content.
+    #[error("srt.passphrase_file: expected one line with a passphrase of 10 to 80 bytes")]
+    Content,
+}
+
+impl Default for Srt {
+    fn default() -> Self {
+        Self {
+            enabled: true,
+            latency: Duration::from_millis(120),
+            passphrase_file: None,
+        }
+    }
+}
+
+impl Srt {
+    pub(super) fn validate(&self) -> Result<(), Invalid> {
+        if (Duration::from_millis(20)..=LATENCY_MAX).contains(&self.latency) {
+            return Ok(());
+        }
+        let expected = format!("from 20ms to {}", format_duration(LATENCY_MAX));
+        Err(Invalid::new(
+            "srt.latency",
+            format_duration(self.latency),
+            expected,
+        ))
+    }
+
+    /// Reads the passphrase, if SRT is served with one.
+    pub fn passphrase(&self) -> Result<Option<Passphrase>, PassphraseError> {
+        let Some(file) = self.passphrase_file.as_ref().filter(|_| self.enabled) else {
+            return Ok(None);
+        };
+        let text = read_file(file).map_err(PassphraseError::File)?;
+        let text = text.trim();
+        let passphrase = Passphrase::new(Secret::new(text)).ok();
+        let passphrase = passphrase.filter(|_| !text.contains(char::is_control));
+        passphrase.map(Some).ok_or(PassphraseError::Content)
+    }
+}

@@ -1,0 +1,120 @@
+//! What HTTP clients get from an edge: live streams as HTTP-FLV and HLS, recordings, and pages.
+#![allow(
+    missing_docs,
+    reason = "only the other crates of the edge use these items"
+)]
+
+mod admin;
+mod air;
+mod channels;
+mod charge;
+mod client;
+pub mod connection;
+mod console;
+mod flv;
+mod hls;
+mod ladder;
+mod page;
+mod player_libraries;
+mod playlist;
+mod recordings;
+mod refusal;
+mod refused;
+mod routes;
+mod rtmpt;
+mod sender;
+mod sharing;
+mod tracks;
+mod visits;
+mod watch;
+mod webrtc;
+
+use model::StreamKey;
+
+pub use self::admin::admin_routes;
+pub use self::channels::ChannelPages;
+pub use self::console::Console;
+pub use self::console::Trials;
+pub use self::player_libraries::PlayerLibraries;
+pub use self::player_libraries::UnreadableLibrary;
+pub use self::refused::without_refused;
+use self::routes::Format;
+pub use self::routes::{Routes, routes};
+pub use self::sender::Senders;
+pub use self::visits::Visits;
+pub use self::watch::BadWords;
+pub use self::watch::PageSettings;
+pub use self::webrtc::{Candidates, Sessions};
+use edge_access::Gate;
+use edge_egress::Readers;
+use edge_egress::Recordings;
+use edge_egress::segments::Lives;
+use edge_observe::metrics::Share;
+use edge_observe::viewers::HlsViewers;
+use edge_transport::tunnel::Tunnels;
+
+/// What HTTP clients find, whichever port they use. Clones are the same.
+#[derive(Clone)]
+pub struct Web {
+    pub gate: Gate,
+    pub senders: Senders,
+    pub visits: Visits,
+    pub readers: Readers,
+    /// `None` unless WHIP and WHEP are served.
+    pub webrtc: Option<Sessions>,
+    pub webrtc_readers: Readers,
+    pub segments: Lives,
+    pub recordings: Recordings,
+    pub tunnels: Tunnels,
+    pub channels: ChannelPages,
+    /// If the page at `/` is the console.
+    pub console: Option<Console>,
+    pub player_libraries: PlayerLibraries,
+    pub page: PageSettings,
+}
+
+impl Web {
+    /// What clients find at an edge with these access rules, which knows no recording.
+    #[cfg(test)]
+    fn with_rules(streams: &edge_cluster::streams::Handle, toml: &str) -> Self {
+        use edge_cluster::cards::Cards;
+        let (gate, limits) = (Gate::with_rules(toml), edge_config::Limits::default());
+        Self {
+            senders: Senders::new(Vec::new(), Some(Vec::new()), &limits, gate.budget().clone()),
+            visits: Visits::new(gate.clone(), limits.connections_per_address),
+            channels: ChannelPages::new(gate.clone(), Cards::unreachable(gate.budget())),
+            gate,
+            readers: Readers::new(streams, std::time::Duration::from_secs(10)),
+            webrtc: None,
+            webrtc_readers: Readers::with_publish_times(
+                streams,
+                std::time::Duration::from_secs(10),
+            ),
+            segments: Lives::new(streams.clone()),
+            recordings: Recordings::new(edge_cluster::library::Library::unreachable()),
+            tunnels: Tunnels::default(),
+            console: None,
+            player_libraries: PlayerLibraries::default(),
+            page: PageSettings::default(),
+        }
+    }
+
+    /// How many HTTP clients each stream has.
+    pub fn audience(&self) -> Vec<(StreamKey, Share)> {
+        let webrtc = self.webrtc_readers.audience();
+        let readers = self.readers.audience().into_iter().chain(webrtc);
+        let readers = readers.map(|(key, count)| (key, Share::whole(count)));
+        readers.chain(self.hls_viewers().shares()).collect()
+    }
+
+    /// This edge's share of the HLS viewers.
+    pub fn hls_viewers(&self) -> HlsViewers {
+        HlsViewers {
+            variants: self.segments.audience(),
+            visits: self.visits.audience(),
+        }
+    }
+}
+
+/// The formats of live streams at the HTTP port.
+const FORMATS: &[Format] = &[flv::FORMAT];

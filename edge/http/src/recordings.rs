@@ -1,0 +1,483 @@
+//! Recordings over HTTP: `GET /recordings/live/a/index.m3u8` for HLS players, and `/recordings/live/a.mp4` and `.flv` as
+//! files, of which players and downloads may take any part. `DELETE /recordings/live/a` deletes one.
+//!
+//! `sessions.json` lists the sessions of a recording, and `?publish=ID` selects one. `/recordings/live/a` is a page.
+//! With `?admin_ticket=`, an operator gets all of that without the gate, including hidden sessions.
+
+mod conditions;
+mod download;
+mod responses;
+
+use std::sync::{Arc, Weak};
+
+use axum::Router;
+use axum::body::{Body, HttpBody as _};
+use axum::extract::Path;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use bytes::Bytes;
+use futures_util::stream;
+use model::{StreamKey, VhostName};
+use node::admin::plain_status;
+use node::budget::SharedPermit;
+use quick_cache::Weighter;
+use quick_cache::sync::Cache;
+use recording::sessions::Tickets;
+use recording::{Format, Timeline};
+use tracing::info;
+
+use self::download::Downloads;
+use self::responses::{missing, nothing, respond};
+use super::charge::Price;
+use super::playlist;
+use super::refusal::{refuse, short};
+use super::sender::{Sender, Senders};
+use super::sharing::{preflight, share};
+use super::visits::{self, Guest, Visits};
+use super::{Web, page, watch};
+use edge_access::{Gate, Grant, Play, Progress, Request};
+use edge_cluster::library::{Found, Missing, cache};
+use edge_config::limits::PLAYLISTS_CACHE;
+use edge_config::prices;
+use edge_egress as egress;
+use edge_observe::trace::{Failed, Fault, Source};
+use segment::QUERY;
+
+/// Serves recordings.
+struct Recordings {
+    store: egress::Recordings,
+    gate: Gate,
+    visits: Visits,
+    downloads: Downloads,
+    /// Playlists, by stream and whether the recording grows. Players that do not read their responses share them.
+    playlists: Cache<(StreamKey, bool), Template, TemplateBytes>,
+}
+
+/// A playlist without the query of a client.
+#[derive(Clone)]
+struct Template {
+    /// The timeline that it was made of.
+    of: Weak<Timeline>,
+    text: Bytes,
+    in_use: Arc<SharedPermit>,
+}
+
+#[derive(Clone)]
+struct TemplateBytes;
+
+impl Weighter<(StreamKey, bool), Template> for TemplateBytes {
+    fn weight(&self, _: &(StreamKey, bool), template: &Template) -> u64 {
+        template.text.len() as u64
+    }
+}
+
+/// What a path names.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum What {
+    Playlist,
+    /// A piece, as the playlist names it.
+    Segment(String),
+    /// Its init segment.
+    Init(String),
+    File(Format),
+    Sessions,
+}
+
+pub(super) fn routes(web: &Web) -> Router<Senders> {
+    let recordings = Arc::new(Recordings {
+        store: web.recordings.clone(),
+        gate: web.gate.clone(),
+        visits: web.visits.clone(),
+        downloads: Downloads::new(web.recordings.clone()),
+        playlists: cache(web.gate.budget(), PLAYLISTS_CACHE, TemplateBytes),
+    });
+    let deleting = recordings.clone();
+    let delete = async move |sender: Sender, Path(path): Path<String>| match parse_whole(&path) {
+        Some(key) => deleting.delete(&sender, key).await,
+        None => refuse(StatusCode::NOT_FOUND, "there is no such recording"),
+    };
+    let serve = async move |sender: Sender, Path(path): Path<String>| {
+        recordings.serve(&sender, &path).await
+    };
+    Router::new().route(
+        "/recordings/{*path}",
+        get(serve).delete(delete).options(preflight),
+    )
+}
+
+/// The stream whose recording is to be deleted: `live/a`, or the path of its file.
+fn parse_whole(path: &str) -> Option<StreamKey> {
+    match parse(path) {
+        Some((key, What::File(_))) => Some(key),
+        Some((_, What::Playlist | What::Segment(_) | What::Init(_) | What::Sessions)) => None,
+        None => StreamKey::at_path(VhostName::default_vhost(), path).ok(),
+    }
+}
+
+/// The stream and the file that a path names.
+fn parse(path: &str) -> Option<(StreamKey, What)> {
+    let at = |stream| StreamKey::at_path(VhostName::default_vhost(), stream).ok();
+    if let Some((stream, file)) = path.rsplit_once('/') {
+        let what = match file.rsplit_once('.') {
+            _ if file == "index.m3u8" => Some(What::Playlist),
+            _ if file == "sessions.json" => Some(What::Sessions),
+            Some((name, "m4s")) => Some(What::Segment(name.to_owned())),
+            Some((name, "mp4")) if recording::read_name(name).is_some() => {
+                Some(What::Init(name.to_owned()))
+            }
+            Some(_) | None => None,
+        };
+        if let Some(what) = what {
+            return Some((at(stream)?, what));
+        }
+    }
+    let (stream, format) = match path.rsplit_once('.')? {
+        (stream, ending) if ending.eq_ignore_ascii_case("flv") => (stream, Format::Flv),
+        (stream, ending) if ending.eq_ignore_ascii_case("mp4") => (stream, Format::Mp4),
+        _ => return None,
+    };
+    Some((at(stream)?, What::File(format)))
+}
+
+/// The ticket of an operator.
+fn ticket(sender: &Sender) -> Option<&str> {
+    model::url::values(sender.query(), Tickets::PARAMETER).next()
+}
+
+impl Recordings {
+    async fn serve(&self, sender: &Sender, path: &str) -> Response {
+        let Some((key, what)) = parse(path) else {
+            if page::is_wanted(&sender.headers) {
+                return page::recording(sender.path());
+            }
+            return refuse(StatusCode::NOT_FOUND, "there is no such recording");
+        };
+        // The viewers' page asks for the sessions beside its player, and must not be listed as a second client.
+        if what == What::Sessions
+            && ticket(sender).is_none()
+            && let Some(grant) = watch::uncounted(&self.gate, sender, &key)
+        {
+            return share(self.sessions(&grant).await, &grant, sender);
+        }
+        let file = path.rsplit('/').next().unwrap_or_default();
+        let wanted = match what {
+            What::Playlist | What::Sessions => visits::Wanted::Playlist(file),
+            What::Segment(_) | What::Init(_) => visits::Wanted::Segment(file),
+            What::File(_) => visits::Wanted::File,
+        };
+        let guest = match self.admit(sender, key, wanted).await {
+            Ok(guest) => Arc::new(guest),
+            Err(refusal) => return *refusal,
+        };
+        let grant = &guest.grant;
+        grant.trace().set_recorded(true);
+        let response = match what {
+            What::Playlist => self.playlist(grant, sender).await,
+            What::Sessions => self.sessions(grant).await,
+            What::Segment(name) => self.segment(grant, &name, false).await,
+            What::Init(name) => self.segment(grant, &name, true).await,
+            What::File(format) => self.downloads.file(sender, &guest, format).await,
+        };
+        if response.status().is_success() {
+            guest.keep();
+        }
+        guest.report(&response, wanted.file(), || None);
+        share(response, grant, sender)
+    }
+
+    async fn admit(
+        &self,
+        sender: &Sender,
+        key: StreamKey,
+        wanted: visits::Wanted<'_>,
+    ) -> Result<Guest, Box<Response>> {
+        let Some(ticket) = ticket(sender) else {
+            return self.visits.admit(sender, key, wanted).await;
+        };
+        let why = "the ticket has expired, or is not for this recording";
+        match self.store.admit_operator(key, ticket).await {
+            Ok(Some(grant)) => Ok(Guest::of_operator(grant)),
+            Ok(None) => Err(refuse(StatusCode::FORBIDDEN, why).into()),
+            Err(unknown) => Err(missing(unknown, why).into()),
+        }
+    }
+
+    async fn sessions(&self, grant: &Grant<Play>) -> Response {
+        let found = self.store.find(grant).await;
+        let stream = grant.stream().path();
+        match api::recordings::sessions(stream, &found.timeline, &found.grouping, found.is_recorded)
+        {
+            Some(mut shown) => {
+                shown["current"] = found.current_session().map(|id| id.0).into();
+                respond(
+                    ("application/json", "no-cache"),
+                    Body::from(format!("{shown}\n")),
+                )
+            }
+            None => nothing(&found),
+        }
+    }
+
+    async fn playlist(&self, grant: &Grant<Play>, sender: &Sender) -> Response {
+        let found = self.store.find(grant).await;
+        let found = sender.session().into_iter().fold(found, Found::of_session);
+        if found.timeline.entries().is_empty() {
+            return nothing(&found);
+        }
+        if !found
+            .timeline
+            .entries()
+            .iter()
+            .any(|it| it.piece.has_media())
+        {
+            let why = "this recording has neither audio nor video: download it as .flv";
+            return refuse(StatusCode::NOT_ACCEPTABLE, why);
+        }
+        let (key, timeline) = (
+            (grant.stream().clone(), found.is_growing),
+            Arc::downgrade(&found.timeline),
+        );
+        let known = self
+            .playlists
+            .get(&key)
+            .filter(|known| known.of.ptr_eq(&timeline));
+        let template = known.unwrap_or_else(|| {
+            let text = recording::playlist(&found.timeline, found.is_growing, QUERY);
+            let template = Template {
+                of: timeline,
+                text: text.into(),
+                in_use: Arc::default(),
+            };
+            // The timeline of a session is made for each request.
+            if sender.session().is_none() && !grant.is_operator() {
+                // No request can match a playlist whose timeline is gone.
+                self.playlists.retain(|_, it| it.of.strong_count() > 0);
+                self.playlists.insert(key, template.clone());
+            }
+            template
+        });
+        let cached = if found.is_growing {
+            "max-age=1"
+        } else {
+            "max-age=60"
+        };
+        let suffix = segment::suffix(sender.query());
+        let permit = match template
+            .in_use
+            .take(grant.account(), template.text.len() as u64)
+        {
+            Ok(permit) => permit,
+            Err(why) => return short(why),
+        };
+        let response = playlist::respond(template.text, suffix, cached, &sender.headers);
+        let own = response
+            .body()
+            .size_hint()
+            .exact()
+            .unwrap_or(prices::STREAMED_RESPONSE);
+        Price::of(own).with(permit).on(response)
+    }
+
+    /// Deletes a recording, as an operator does.
+    async fn delete(&self, sender: &Sender, key: StreamKey) -> Response {
+        let request = Request::delete(sender.caller(sender.query()), key);
+        let source = Source {
+            protocol: "http",
+            ..Source::default()
+        };
+        let decided = match self.gate.admit(request, source) {
+            Progress::Decided(decided) => decided,
+            Progress::Undecided(undecided) => {
+                let details = sender.details(0, "", sender.query(), "");
+                self.gate.decide(undecided, details).await
+            }
+        };
+        let grant = match decided {
+            Ok(grant) => grant,
+            Err(refusal) => return sender.deny("delete", &refusal),
+        };
+        let reply = self.store.delete(&grant).await;
+        let response = match reply.map(|it| (it.status, it.value())) {
+            Some((_, Ok(_))) => {
+                info!(peer = %sender.peer, stream = %grant.stream(), "recording deleted over HTTP");
+                StatusCode::NO_CONTENT.into_response()
+            }
+            Some((status, Err(why))) => refuse(plain_status(status), &why),
+            None => refuse(StatusCode::GATEWAY_TIMEOUT, "this edge ends"),
+        };
+        if let Some(fault) = response.extensions().get::<Fault>() {
+            let (status, file) = (response.status().as_u16(), "");
+            grant.trace().fail_response(fault, Failed { status, file });
+        }
+        response
+    }
+
+    /// A piece as a segment of HLS, or its init segment.
+    async fn segment(&self, grant: &Grant<Play>, name: &str, is_init: bool) -> Response {
+        let gone = "there is no such segment";
+        let Some(named) = recording::read_name(name) else {
+            return missing(Missing::Gone, gone);
+        };
+        let content = match self.store.load(grant, &named.piece).await {
+            Ok(content) => content,
+            Err(why) => return missing(why, gone),
+        };
+        let Some(whole) = content.segment(&named.piece, named.from) else {
+            let why = "HLS cannot carry the codecs of this recording: download it as .flv";
+            return refuse(StatusCode::NOT_FOUND, why);
+        };
+        // The name of a piece never has another content.
+        let kind = (
+            super::hls::content_type(whole.is_transport),
+            "max-age=86400, immutable",
+        );
+        match is_init {
+            true => respond(kind, Body::from(whole.init)),
+            false => {
+                let len: usize = whole.media.iter().map(Bytes::len).sum();
+                // A transport stream is a copy of the frames. A fragment of MP4 refers to them.
+                let own = match whole.is_transport {
+                    true => len as u64,
+                    false => whole.media.len() as u64 * prices::RECORDED_FRAME,
+                };
+                let media = whole.media.into_iter().map(Ok::<_, std::io::Error>);
+                let mut response = respond(kind, Body::from_stream(stream::iter(media)));
+                let headers = response.headers_mut();
+                headers.insert(header::CONTENT_LENGTH, len.into());
+                Price::of(own).with(content.permit).on(response)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use node::health::Server;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
+
+    use super::*;
+    use edge_cluster::streams;
+
+    /// What a client on this machine gets from an edge with these access rules, which knows no recording.
+    async fn answers<const N: usize>(rules: &str, requests: [&str; N]) -> [String; N] {
+        let (streams, _requests) = streams::channel();
+        let web = Web::with_rules(&streams, rules);
+        let routes = routes(&web).with_state(web.senders.clone());
+        let server = Server::bind(([127, 0, 0, 1], 0).into(), routes);
+        let server = server.await.unwrap();
+        let addr = server.addr();
+        tokio::spawn(server.run(std::future::pending()));
+        let mut answers = [const { String::new() }; N];
+        for (request, answer) in requests.iter().zip(&mut answers) {
+            let mut io = TcpStream::connect(addr).await.unwrap();
+            let request = format!("{request} HTTP/1.0\r\nOrigin: https://www.example.com\r\n\r\n");
+            io.write_all(request.as_bytes()).await.unwrap();
+            io.read_to_string(answer).await.unwrap();
+        }
+        answers
+    }
+
+    #[tokio::test]
+    async fn without_a_rule_nobody_deletes() {
+        for rules in ["", "open = true", "[[allow]]\nmay = ['publish', 'play']"] {
+            let requests = ["DELETE /recordings/live/a", "GET /recordings/live/a.mp4"];
+            let [deleted, loaded] = answers(rules, requests).await;
+            assert!(deleted.contains(" 403 "), "{rules}: {deleted}");
+            assert!(deleted.contains("may = [\"delete\"]"), "{deleted}");
+            // The gate has allowed the download, and this edge has no origin.
+            assert!(loaded.contains(" 503 "), "{rules}: {loaded}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_rule_lets_its_clients_delete() {
+        let rules = "[[allow]]\nmay = ['delete']\non = 'live/a'\nkey = 'k'";
+        let [none, wrong, other, right, part] = answers(
+            rules,
+            [
+                "DELETE /recordings/live/a.flv",
+                "DELETE /recordings/live/a?key=other",
+                "DELETE /recordings/live/b.mp4?key=k",
+                "DELETE /recordings/live/a.mp4?key=k",
+                "DELETE /recordings/live/a/index.m3u8?key=k",
+            ],
+        )
+        .await;
+        assert!(
+            none.contains(" 403 ") && none.contains("?key=KEY"),
+            "{none}"
+        );
+        assert!(
+            wrong.contains(" 403 ") && wrong.contains("not valid"),
+            "{wrong}"
+        );
+        assert!(
+            other.contains(" 403 ") && other.contains("No rule"),
+            "{other}"
+        );
+        // The gate has allowed the request, and this edge has no origin.
+        assert!(right.contains("no origin answers"), "{right}");
+        assert!(part.contains(" 404 "), "{part}");
+    }
+
+    #[tokio::test]
+    async fn browsers_do_not_let_pages_of_other_hosts_delete() {
+        let rules = "[[allow]]\nmay = ['delete']";
+        let [answer] = answers(rules, ["OPTIONS /recordings/live/a"]).await;
+        assert!(
+            answer.contains("access-control-allow-methods: GET, HEAD\r"),
+            "{answer}"
+        );
+    }
+
+    #[test]
+    fn a_recording_is_deleted_by_its_stream_or_its_file() {
+        let of = |path| parse_whole(path).map(|key| key.path());
+        for (path, stream) in [
+            ("live/a", "live/a"),
+            ("live/a.mp4", "live/a"),
+            ("live/r/a.b.flv", "live/r/a.b"),
+            ("live/a.b", "live/a.b"),
+        ] {
+            assert_eq!(of(path).as_deref(), Some(stream), "{path}");
+        }
+        let piece = "live/a/1766000100000-1-0-100-0-6000-0-7a.0";
+        let (segment, init) = (format!("{piece}.m4s"), format!("{piece}.mp4"));
+        for other in ["", "live", "live/..", "live/a/index.m3u8", &segment, &init] {
+            assert_eq!(of(other), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn paths_name_streams_and_files() {
+        let of = |path: &str| parse(path).map(|(key, what)| (key.path(), what));
+        let piece = "1766000100000-1-0-100-0-6000-0-7a.0";
+        for (path, stream, what) in [
+            ("live/a/index.m3u8".to_owned(), "live/a", What::Playlist),
+            ("live/a.mp4".to_owned(), "live/a", What::File(Format::Mp4)),
+            (
+                "live/r/a.b.flv".to_owned(),
+                "live/r/a.b",
+                What::File(Format::Flv),
+            ),
+            (
+                format!("live/a/{piece}.m4s"),
+                "live/a",
+                What::Segment(piece.into()),
+            ),
+            (
+                format!("live/a/{piece}.mp4"),
+                "live/a",
+                What::Init(piece.into()),
+            ),
+        ] {
+            assert_eq!(of(&path), Some((stream.to_owned(), what)), "{path}");
+        }
+        for other in ["", "live/a", "live/a.mkv", ".mp4", "live/.."] {
+            assert_eq!(of(other), None, "{other}");
+        }
+    }
+}

@@ -1,0 +1,31 @@
+//! The routes of [RTMPT](edge_transport::tunnel).
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::routing::post;
+use fabric::v1::tunnel_request::Kind;
+
+use super::sender::{Sender, Senders};
+use edge_transport::tunnel::Tunnels;
+
+pub(super) fn routes(tunnels: &Tunnels) -> Router<Senders> {
+    let opening = tunnels.clone();
+    let open = async move |sender: Sender, body: Body| match sender.refuse_cross_origin() {
+        Some(refusal) => refusal,
+        None => opening.post_open(sender.peer, body).await,
+    };
+    let request = |kind| {
+        let tunnels = tunnels.clone();
+        post(
+            async move |Path(path): Path<(String, String)>, body: Body| {
+                tunnels.post(kind, path, body).await
+            },
+        )
+    };
+    Router::new()
+        .route("/open/{number}", post(open))
+        .route("/send/{name}/{number}", request(Kind::Send))
+        .route("/idle/{name}/{number}", request(Kind::Idle))
+        .route("/close/{name}/{number}", request(Kind::Close))
+}

@@ -1,0 +1,332 @@
+//! Drives a fallback: watches its stream, keeps a clip ready, and publishes that while no encoder does.
+
+mod clips;
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use jobs::fallback::{self, Format, Loop, Phase, Watch};
+use jobs::wire::{Failure, State};
+use media::{Cursor, Pulse, Read};
+use model::{Epoch, Frame, StreamKey, VhostName};
+use parking_lot::{Mutex, MutexGuard};
+use problems::End;
+use relay::limits::STALL;
+use relay::stream::Item;
+use relay::{Event, Output, Priority, SubscriptionId};
+use tokio::sync::watch;
+use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
+
+pub use self::clips::Clips;
+use self::clips::Ready;
+use super::job::Job;
+use edge_access::{Grant, Play};
+use edge_egress::{Next, Reader};
+use edge_ingest::{Options, Over, Source};
+use edge_observe::trace::Spans;
+
+/// How often the stream's silence is compared with the clock.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+/// How often the frames of a clip that are due are published.
+const SEND_EVERY: Duration = Duration::from_millis(40);
+/// A worker that was paused makes up for only this much of the clip.
+const CATCH_UP: Duration = Duration::from_secs(1);
+/// The pause after the cluster has refused or ended the publish.
+const PUBLISH_AGAIN: Duration = Duration::from_secs(1);
+/// How long another stream may take to deliver a frame before the neutral image stands in.
+const ABSENT_AFTER: Duration = Duration::from_millis(600);
+
+/// Receives the stream. It keeps no frames, and wakes no task.
+struct Watcher {
+    watch: Mutex<Watch>,
+    /// The newest epoch of the fallback's own publish.
+    own_epoch: Arc<AtomicU64>,
+}
+
+struct Fallback<'a> {
+    job: &'a Job,
+    watcher: Arc<Watcher>,
+    phase: watch::Sender<Phase>,
+    format: watch::Sender<Option<Format>>,
+}
+
+/// Why the fallback has stopped publishing.
+enum Stop {
+    Kicked,
+    Failed(Failure),
+}
+
+/// Runs for ever. The stream is watched without the lease, too, so that no end of a broadcast is missed.
+pub(super) async fn run(job: &Job) {
+    let watch = Watch::new(
+        &job.rule.definition.slate,
+        job.status().memo,
+        Instant::now(),
+    );
+    let watcher = Arc::new(Watcher {
+        watch: Mutex::new(watch),
+        own_epoch: Arc::default(),
+    });
+    let _subscription = job
+        .context
+        .streams
+        .subscribe(job.stream.clone(), watcher.clone(), None);
+    let fallback = &Fallback {
+        job,
+        watcher,
+        phase: watch::Sender::default(),
+        format: watch::Sender::default(),
+    };
+    let mut attempt = || {
+        node::task::boxed(async move {
+            let clip = Ready::default();
+            tokio::select! {
+                never = clips::keep_ready(job, fallback.format.subscribe(), &clip) => match never {},
+                never = fallback.cover(&clip) => match never {},
+            }
+        })
+    };
+    tokio::select! {
+        () = job.run(&mut attempt) => {}
+        never = fallback.look() => match never {},
+    }
+}
+
+impl Fallback<'_> {
+    async fn look(&self) -> Infallible {
+        loop {
+            self.update();
+            sleep(LOOK_EVERY).await;
+        }
+    }
+
+    fn update(&self) {
+        let (phase, memo) = {
+            let mut watch = self.watcher.watch();
+            (
+                watch.poll(Instant::now(), node::clock::now_ms()),
+                watch.memo(),
+            )
+        };
+        self.job.set_memo(memo);
+        self.phase
+            .send_if_modified(|it| std::mem::replace(it, phase) != phase);
+        if let Some(format) = memo.and_then(|it| it.format) {
+            self.format
+                .send_if_modified(|it| it.replace(format) != Some(format));
+        }
+    }
+
+    /// Offers the fallback whenever the stream needs it.
+    async fn cover(&self, clip: &Ready) -> Infallible {
+        let mut phase = self.phase.subscribe();
+        loop {
+            let _ = phase.wait_for(|it| *it == Phase::Covering).await;
+            let mut source = None;
+            let stop = tokio::select! {
+                Err(stop) = self.play(clip, &mut source) => Some(stop),
+                () = async { drop(phase.wait_for(|it| *it != Phase::Covering).await) } => None,
+            };
+            let is_over = *phase.borrow() == Phase::Off;
+            let has_expired = self.watcher.watch().has_expired();
+            match source {
+                Some(source) if is_over && has_expired => source.close_with(End::Expired).await,
+                Some(source) if is_over => source.close().await,
+                Some(source) => source.abandon().await,
+                None => {}
+            }
+            match stop {
+                Some(Stop::Failed(failure)) => {
+                    self.job.fail(failure);
+                    sleep(PUBLISH_AGAIN).await;
+                }
+                Some(Stop::Kicked) => {
+                    self.watcher.watch().dismiss();
+                    self.update();
+                }
+                None => {}
+            }
+            self.job.enter(State::Idle);
+        }
+    }
+
+    async fn play(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
+        let Some(other) = other_stream(self.job).map_err(Stop::Failed)? else {
+            return self.repeat(clip, source).await;
+        };
+        loop {
+            let mut reader = self.job.context.readers.join(&other).on_timeline();
+            if timeout(ABSENT_AFTER, reader.begin()).await.is_ok() {
+                self.forward(&mut reader, source).await?;
+            }
+            let why = format!(
+                "the fallback stream {} sends nothing",
+                other.stream().path()
+            );
+            self.job.fail(Failure::new("absent", &why));
+            leave(source).await;
+            tokio::select! {
+                Err(stop) = self.repeat(clip, source) => return Err(stop),
+                () = async { while !matches!(reader.next().await, Next::Frame { .. }) {} } => {}
+            }
+            leave(source).await;
+        }
+    }
+
+    async fn repeat(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
+        let mut clips = clip.subscribe();
+        let mut clip = loop {
+            let first = clips.borrow_and_update().as_ref().map(|it| it.clip.clone());
+            match first {
+                Some(first) => break Loop::new(first),
+                None => drop(clips.changed().await),
+            }
+        };
+        let earlier = self.watcher.own_epoch();
+        let source = source.insert(self.open().await?);
+        let (mut ticks, mut last, mut elapsed) =
+            (interval(SEND_EVERY), Instant::now(), Duration::ZERO);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        loop {
+            ticks.tick().await;
+            let now = Instant::now();
+            elapsed += CATCH_UP.min(now - std::mem::replace(&mut last, now));
+            if clips.has_changed().unwrap_or_default()
+                && let Some(next) = clips.borrow_and_update().as_ref()
+            {
+                clip.replace(next.clip.clone());
+            }
+            while let Some(frame) = clip.poll(elapsed.as_millis().try_into().unwrap_or(u64::MAX)) {
+                self.push(source, frame, earlier).await?;
+            }
+        }
+    }
+
+    /// Passes on another stream until it stalls or ends.
+    async fn forward(&self, reader: &mut Reader, source: &mut Option<Source>) -> Result<(), Stop> {
+        let earlier = self.watcher.own_epoch();
+        let source = source.insert(self.open().await?);
+        let mut pulse = Pulse::new(Instant::now());
+        loop {
+            tokio::select! {
+                biased;
+                next = reader.next() => if let Next::Frame { frame, time } = next {
+                    pulse.note(&frame);
+                    self.push(source, Frame { time, ..frame }, earlier).await?;
+                    pulse.update(Instant::now());
+                },
+                over = source.ended() => return Err(over.into()),
+                () = sleep_until((pulse.overdue_from() + STALL).into()) => return Ok(()),
+            }
+        }
+    }
+
+    async fn open(&self) -> Result<Source, Over> {
+        let (context, stream) = (&self.job.context, self.job.stream.clone());
+        let options = Options {
+            priority: Some(Priority::FALLBACK),
+            epoch: Some(self.watcher.own_epoch.clone()),
+            ..Options::default()
+        };
+        context
+            .ingests
+            .open(Grant::publish_as_fallback(&context.gate, stream), options)
+            .await
+    }
+
+    /// The job runs once its publish has a later epoch than `earlier`. Until then it is on standby.
+    async fn push(&self, source: &mut Source, frame: Frame, earlier: Epoch) -> Result<(), Over> {
+        if self.watcher.own_epoch() > earlier {
+            self.job.enter(State::Running);
+            self.job.count(frame.payload.len());
+        }
+        source.push(frame).await
+    }
+}
+
+/// Frees the name. Viewers wait for the next publish.
+async fn leave(source: &mut Option<Source>) {
+    if let Some(source) = source.take() {
+        source.abandon().await;
+    }
+}
+
+/// The grant for the live stream that is the fallback, if it is one.
+fn other_stream(job: &Job) -> Result<Option<Grant<Play>>, Failure> {
+    if job
+        .context
+        .streams
+        .jobs()
+        .catalog()
+        .has_fallback_loop(&job.stream.path())
+    {
+        return Err(Failure::new(
+            "refused",
+            "This is a loop: the fallback of the other stream leads back to this one",
+        ));
+    }
+    Ok(grant(&job.rule.definition.slate.stream))
+}
+
+/// The grant for a stream or a VOD file that a rule names.
+fn grant(name: &str) -> Option<Grant<Play>> {
+    let key = StreamKey::at_path(VhostName::default_vhost(), &fallback::only(name)?);
+    Some(Grant::play_as_server(key.ok()?))
+}
+
+impl From<Over> for Stop {
+    fn from(over: Over) -> Self {
+        match over.is_kick() {
+            true => Self::Kicked,
+            false => Self::Failed(over.into()),
+        }
+    }
+}
+
+impl Watcher {
+    fn own_epoch(&self) -> Epoch {
+        Epoch(self.own_epoch.load(Ordering::Relaxed))
+    }
+
+    fn watch(&self) -> MutexGuard<'_, Watch> {
+        let mut watch = self.watch.lock();
+        watch.handle_own_epoch(self.own_epoch());
+        watch
+    }
+}
+
+impl Output<Spans> for Watcher {
+    fn handle(&self, _: SubscriptionId, event: Event<Spans>) {
+        match event {
+            Event::Attached { backlog, .. } => {
+                let (mut cursor, epoch) = (Cursor::from_tail(), backlog.epoch());
+                let frames = std::iter::from_fn(|| match backlog.read(&mut cursor) {
+                    Read::InForce { frame, .. } => Some((epoch, frame)),
+                    Read::Frame(item) => Some((epoch, &item.frame)),
+                    Read::Skipped { .. } | Read::Pending => None,
+                });
+                // Another output may have subscribed first, and have the configurations of a frame that is still to come.
+                let primed = backlog.primed().into_iter();
+                let primed = primed.flat_map(|(at, all)| all.iter().map(move |it| (at.epoch, it)));
+                self.watch()
+                    .handle_frames(frames.chain(primed), Instant::now());
+            }
+            Event::Media { items, arrived, .. } => {
+                let frames = items.iter().map(|item| match item {
+                    Item::InForce(at, frame) => (at.epoch, frame),
+                    Item::Frame(item) => (item.at.epoch, &item.frame),
+                });
+                self.watch().handle_frames(frames, arrived);
+            }
+            Event::Concluded => self.watch().handle_left(Instant::now()),
+            Event::Published | Event::Unpublished | Event::Behind { .. } | Event::Traced { .. } => {
+            }
+        }
+    }
+
+    fn handle_orderly_end(&self, epoch: Epoch) {
+        self.watch().handle_orderly_end(epoch);
+    }
+}

@@ -1,0 +1,357 @@
+//! Reads and encodes the clips of fallbacks. Streams with the same rule and the same format share one.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use jobs::fallback::{Clip, Collector, DEFAULT_RULE, Format, Settings};
+use jobs::fallback_encoding::{self, Input};
+use jobs::limits::STALL;
+use jobs::memory::{Price, Size};
+use jobs::wire::{Failure, State};
+use model::{Backoff, MediaTime};
+use node::task::{Boxed, boxed};
+use tokio::io::AsyncWriteExt as _;
+use tokio::sync::{Mutex, watch};
+use tokio::time::{sleep, timeout};
+use tracing::info;
+
+use crate::ffmpeg::{self, Ffmpeg, Launch};
+use crate::job::Job;
+use crate::permits::BufferPermit;
+use edge_observe::trace::Fault;
+
+/// Bytes of an image file.
+const IMAGE_BYTES_MAX: usize = 16 << 20;
+/// The pauses after a clip could not be made.
+const PAUSES: Backoff = Backoff {
+    first: Duration::from_secs(2),
+    longest: Duration::from_secs(30),
+};
+
+/// The clips that the jobs of a worker hold. Each lock is held while a clip is made, so at most two FFmpegs run, and an image
+/// never waits for a long file.
+#[derive(Default)]
+pub struct Clips {
+    images: Shelf,
+    files: Shelf,
+}
+
+#[derive(Default)]
+struct Shelf(Mutex<Vec<(Settings, Format, Weak<Prepared>)>>);
+
+pub(super) struct Prepared {
+    pub(super) clip: Arc<Clip>,
+    _permit: BufferPermit,
+}
+
+/// The best clip that a job has so far.
+pub(super) type Ready = watch::Sender<Option<Arc<Prepared>>>;
+
+/// The part of a fallback clip that has been read so far.
+struct Growing {
+    collector: Collector,
+    permit: BufferPermit,
+}
+
+/// Keeps a clip of the encoder's format in `ready`. A failure leaves the last clip there, so it takes nothing off the air.
+pub(super) async fn keep_ready(
+    job: &Job,
+    mut formats: watch::Receiver<Option<Format>>,
+    ready: &Ready,
+) -> Infallible {
+    loop {
+        let Some(format) = *formats.borrow_and_update() else {
+            let _ = formats.changed().await;
+            continue;
+        };
+        tokio::select! {
+            Ok(()) = formats.changed() => {}
+            never = boxed(insist(job, format, ready)) => match never {},
+        }
+    }
+}
+
+async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
+    let mut failures = 0;
+    while let Err(failure) = prepare(job, format, ready).await {
+        if job.rule.about.name == DEFAULT_RULE {
+            info!(
+                stream = job.stream.path(),
+                why = failure.message,
+                "the stream has no default fallback"
+            );
+            return pending().await;
+        }
+        match job.status().state == State::Running {
+            true => job.report(failure),
+            false => job.fail(failure),
+        }
+        failures += 1;
+        sleep(PAUSES.after(failures)).await;
+    }
+    if job.status().state == State::Waiting {
+        job.enter(State::Idle);
+    }
+    pending().await
+}
+
+async fn prepare(job: &Job, format: Format, ready: &Ready) -> Result<(), Failure> {
+    let (settings, clips) = (&job.rule.definition.slate, &job.context.clips);
+    let is_stream = super::other_stream(job)?.is_some();
+    // The neutral image is made in a moment. It stands in until the operator's fallback is ready, or if that fails.
+    let neutral = match ffmpeg::is_installed(&job.context.settings) {
+        true => {
+            clips
+                .images
+                .get(
+                    &Settings::default(),
+                    format,
+                    boxed(encode(job, Input::Neutral, Bytes::new(), format)),
+                )
+                .await
+        }
+        false => Err(Failure::new("ffmpeg", "FFmpeg is not installed")),
+    };
+    if let Ok(neutral) = &neutral {
+        ready.send_replace(Some(neutral.clone()));
+    }
+    if is_stream {
+        return Ok(());
+    }
+    let clip = if settings.has_image() {
+        clips
+            .images
+            .get(settings, format, boxed(of_image(job, format)))
+            .await
+    } else if settings.file.is_empty() {
+        neutral
+    } else {
+        clips
+            .files
+            .get(settings, format, boxed(of_file(job, format, neutral.err())))
+            .await
+    };
+    ready.send_replace(Some(clip?));
+    Ok(())
+}
+
+impl Shelf {
+    async fn get(
+        &self,
+        settings: &Settings,
+        format: Format,
+        make: Boxed<'_, Result<Prepared, Failure>>,
+    ) -> Result<Arc<Prepared>, Failure> {
+        let mut all = self.0.lock().await;
+        all.retain(|(.., clip)| clip.strong_count() > 0);
+        let mut same = all.iter().filter(|it| (&it.0, it.1) == (settings, format));
+        if let Some(known) = same.find_map(|(.., clip)| clip.upgrade()) {
+            return Ok(known);
+        }
+        let made = Arc::new(make.await?);
+        all.push((settings.clone(), format, Arc::downgrade(&made)));
+        Ok(made)
+    }
+}
+
+async fn of_image(job: &Job, format: Format) -> Result<Prepared, Failure> {
+    let settings = &job.rule.definition.slate;
+    let unusable =
+        |why: &str| Failure::new("fallback", &format!("the image cannot be used: {why}"));
+    let named = || Some(job.context.settings.images.as_ref()?.join(&settings.image));
+    let path = settings.image_path.clone().or_else(named);
+    let path = path.ok_or_else(|| unusable("jobs.images is not set at the worker"))?;
+    let mut permit = job.buffer_permit();
+    let file = node::task::spawn_blocking(move || {
+        read(&path).map_err(|why| format!("{}: {why}", path.display()))
+    })
+    .await;
+    let file = file
+        .unwrap_or_else(|why| Err(why.to_string()))
+        .map_err(|why| unusable(&why))?;
+    permit.cover(file.len())?;
+    let input = Input::of_image(&file).ok_or_else(|| unusable("it is neither PNG nor JPEG"))?;
+    encode(job, input, file, format).await
+}
+
+fn read(path: &Path) -> std::io::Result<Bytes> {
+    // Opening a named pipe would block.
+    let metadata = std::fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > IMAGE_BYTES_MAX as u64 {
+        return Err(std::io::Error::other(format!(
+            "expected a file of at most {} MiB",
+            IMAGE_BYTES_MAX >> 20
+        )));
+    }
+    let mut file = Vec::new();
+    std::fs::File::open(path)?
+        .take(IMAGE_BYTES_MAX as u64)
+        .read_to_end(&mut file)?;
+    Ok(file.into())
+}
+
+/// `no_encoder` says why FFmpeg cannot make this format, if that is known. The file is then played as it is.
+async fn of_file(
+    job: &Job,
+    format: Format,
+    no_encoder: Option<Failure>,
+) -> Result<Prepared, Failure> {
+    let file = load(job).await?;
+    let is_suitable = file.clip.format().suits(&format);
+    match no_encoder {
+        Some(_) if is_suitable => Ok(file),
+        None if is_suitable && file.clip.is_like_live() => Ok(file),
+        Some(Failure { code, message }) => {
+            let why = format!(
+                "the file differs from the encoder in codec, size, frame rate or audio, and is played as it is: {message}"
+            );
+            job.report(Failure::new(&code, &why));
+            Ok(file)
+        }
+        None => encode(job, Input::Clip(&file.clip), Bytes::new(), format).await,
+    }
+}
+
+async fn load(job: &Job) -> Result<Prepared, Failure> {
+    let (name, recordings) = (&job.rule.definition.slate.file, &job.context.recordings);
+    let unusable = |why: &str| {
+        Failure::new(
+            "fallback",
+            &format!("the file {name} cannot be used: {why}"),
+        )
+    };
+    let grant = super::grant(name).ok_or_else(|| unusable("its name is invalid"))?;
+    let found = recordings.find(&grant).await;
+    if found.timeline.entries().is_empty() {
+        return Err(unusable(
+            &found.why_nothing(job.context.streams.is_cut_off()).text,
+        ));
+    }
+    let mut growing = Growing::new(job);
+    for entry in found.timeline.entries() {
+        let loaded = recordings.load(&grant, &entry.piece).await;
+        let loaded = loaded.map_err(|why| unusable(&Fault::from(why).text))?;
+        let mut frames = loaded
+            .in_force
+            .iter()
+            .chain(loaded.frames.iter().map(|it| &it.frame));
+        let goes_on = frames.all(|frame| {
+            let time = MediaTime(entry.position_of(frame.time));
+            growing.collector.push(&model::Frame {
+                time,
+                ..frame.clone()
+            })
+        });
+        growing.permit.cover(growing.collector.bytes())?;
+        if !goes_on {
+            break;
+        }
+    }
+    growing
+        .finish()
+        .ok_or_else(|| unusable("it has no key frame"))
+}
+
+/// Uses H.264 and AAC if FFmpeg cannot write the encoder's codecs. `image` is the file of an image.
+async fn encode(
+    job: &Job,
+    input: Input<'_>,
+    image: Bytes,
+    format: Format,
+) -> Result<Prepared, Failure> {
+    match boxed(run_ffmpeg(job, input, image.clone(), format)).await {
+        Err(_) if format != format.with_usual_codecs() => {
+            boxed(run_ffmpeg(job, input, image, format.with_usual_codecs())).await
+        }
+        made => made,
+    }
+}
+
+async fn run_ffmpeg(
+    job: &Job,
+    input: Input<'_>,
+    image: Bytes,
+    format: Format,
+) -> Result<Prepared, Failure> {
+    let size = format
+        .video
+        .map_or(Size(0, 0), |it| Size(it.size.0, it.size.1));
+    let price = Price::of_fallback(input.size(), size)?;
+    let launch = Launch {
+        permit: job.child_permit("FFmpeg for the fallback".to_owned(), price)?,
+        has_ceiling: true,
+        outputs: 1,
+    };
+    let arguments = |pipes: &[i32]| fallback_encoding::encode(input, format, pipes[0]);
+    let (mut ffmpeg, mut stdin, mut pipes) =
+        Ffmpeg::start(&job.context.settings, Arc::default(), launch, arguments)?;
+    let write = async move {
+        // If FFmpeg stops reading, its end says why.
+        let _ = stdin.write_all(&image).await;
+        if let Input::Clip(clip) = input {
+            for slice in clip.flv() {
+                if stdin.write_all(&slice).await.is_err() {
+                    break;
+                }
+            }
+        }
+        drop(stdin);
+        pending::<Infallible>().await
+    };
+    let silent = |_| {
+        Failure::new(
+            "ffmpeg",
+            &format!("FFmpeg has written nothing for {} s", 3 * STALL.as_secs()),
+        )
+    };
+    let mut growing = Growing::new(job);
+    let read = async {
+        while let Some(tag) = timeout(3 * STALL, pipes[0].next())
+            .await
+            .map_err(silent)??
+        {
+            let frame = flv::kind_of(tag.type_id)
+                .and_then(|kind| flv::frame(kind, MediaTime(tag.time.into()), tag.payload).ok()?);
+            if frame.is_some_and(|frame| !growing.collector.push(&frame)) {
+                return Ok(false);
+            }
+            growing.permit.cover(growing.collector.bytes())?;
+        }
+        Ok::<_, Failure>(true)
+    };
+    let has_ended = tokio::select! {
+        has_ended = read => has_ended?,
+        refusal = ffmpeg.outgrown() => return Err(refusal),
+        never = write => match never {},
+    };
+    if has_ended {
+        timeout(3 * STALL, ffmpeg.ended(str::to_owned))
+            .await
+            .map_err(silent)??;
+    }
+    let whole = growing
+        .finish()
+        .filter(|it| it.clip.format().video.is_some() == format.video.is_some());
+    whole.ok_or_else(|| Failure::new("ffmpeg", "FFmpeg could not decode the fallback"))
+}
+
+impl Growing {
+    fn new(job: &Job) -> Self {
+        Self {
+            collector: Collector::default(),
+            permit: job.buffer_permit(),
+        }
+    }
+
+    fn finish(self) -> Option<Prepared> {
+        Some(Prepared {
+            clip: Arc::new(self.collector.finish()?),
+            _permit: self.permit,
+        })
+    }
+}

@@ -1,0 +1,422 @@
+//! FFmpeg as a child process: without a shell, without the edge's variables, and never longer than the edge.
+
+mod group;
+
+use std::ffi::OsStr;
+use std::io;
+use std::os::fd::{AsRawFd as _, OwnedFd};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{ExitCode, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::BytesMut;
+use flv::file::{Reader, Tag};
+use jobs::ffmpeg::Overrun;
+use jobs::wire::Failure;
+use parking_lot::Mutex;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::unix::pipe;
+use tokio::process::{Child, ChildStderr, ChildStdin, Command};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::{Interval, MissedTickBehavior};
+
+use self::group::Group;
+use super::permits::ChildPermit;
+use edge_config::Jobs;
+
+/// A running FFmpeg. Its process group is killed when this is dropped.
+pub(super) struct Ffmpeg {
+    /// Before the child, whose ID is not reused until it is reaped.
+    group: Option<Group>,
+    child: Child,
+    /// Returns the end of its standard error.
+    said: JoinHandle<String>,
+    /// The overrun that its standard error has named.
+    overrun: watch::Receiver<Option<Overrun>>,
+    permit: ChildPermit,
+    measurements: Interval,
+}
+
+/// How a child is started.
+pub(super) struct Launch {
+    pub(super) permit: ChildPermit,
+    /// Whether the kernel limits its allocations. Drivers of hardware encoders map far more memory than they use.
+    pub(super) has_ceiling: bool,
+    /// The number of pipes for its outputs.
+    pub(super) outputs: usize,
+}
+
+/// The FLV that FFmpeg writes to one pipe.
+pub(super) struct Tags {
+    pipe: pipe::Receiver,
+    buffer: BytesMut,
+    reader: Reader,
+    /// Set if the pipe has Opus instead.
+    opus: Option<jobs::pull::OpusReader>,
+}
+
+/// The first argument with which this program becomes FFmpeg: see [`exec_if_child`].
+const AS_CHILD: &str = "--exec-child";
+
+/// The beginnings of the variables that FFmpeg gets. Others may have secrets, or make it write reports.
+const VARIABLES: [&str; 9] = [
+    "PATH",
+    "LD_LIBRARY_PATH",
+    "HOME",
+    "TMPDIR",
+    "SSL_CERT_",
+    "LIBVA_",
+    "CUDA_",
+    "NVIDIA_",
+    "ONEVPL_",
+];
+
+/// FFmpeg runs with this much less priority, so that it does not delay viewers.
+const NICE: i32 = 5;
+
+/// Bytes of its standard error that are kept, and the lines of them that a failure shows.
+const SAID_MAX: usize = 8 * 1024;
+const LINES_SHOWN: usize = 3;
+
+const READ_SIZE: usize = 64 * 1024;
+
+/// How often the memory of a child is compared with its permit.
+const MEASURE_EVERY: Duration = Duration::from_millis(250);
+
+/// With this `oom_score_adj`, the kernel kills a child before its edge.
+const OOM_FIRST: &str = "1000";
+
+const CHECK_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Held while descriptors can be inherited, so that only the right child gets them.
+static SPAWNING: Mutex<()> = Mutex::new(());
+
+/// Every program that runs an edge calls this first. If it was started to become FFmpeg, it asks the kernel to kill it with its
+/// parent, limits its own memory, and becomes FFmpeg. Between fork and exec that would need unsafe code. Returns a code if that has failed,
+/// or if the program has served as the keeper of FFmpeg's process groups.
+#[must_use]
+pub fn exec_if_child() -> Option<ExitCode> {
+    let mut arguments = std::env::args_os().skip(1);
+    let first = arguments.next()?;
+    if first == group::AS_KEEPER {
+        return Some(group::keep());
+    }
+    (first == AS_CHILD).then_some(())?;
+    let (parent, ceiling, program) = (arguments.next()?, arguments.next()?, arguments.next()?);
+    #[cfg(target_os = "linux")]
+    let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
+    if parent == OsStr::new(&std::os::unix::process::parent_id().to_string()) {
+        let _ = rustix::process::nice(NICE);
+        let _ = std::fs::write("/proc/self/oom_score_adj", OOM_FIRST);
+        let mut command = std::process::Command::new(&program);
+        command.args(arguments);
+        if let Some(ceiling @ 1..) = ceiling.to_str().and_then(|it| it.parse().ok()) {
+            lower(Resource::Stack, jobs::memory::STACK);
+            lower(Resource::Data, ceiling);
+        }
+        let error = command.exec();
+        let _ = io::Write::write_fmt(
+            &mut io::stderr(),
+            format_args!("{}: {error}\n", program.display()),
+        );
+    }
+    Some(ExitCode::FAILURE)
+}
+
+/// Lowers a limit of this process to `bytes`.
+fn lower(resource: Resource, bytes: u64) {
+    let limit = getrlimit(resource);
+    let current = Some(limit.current.map_or(bytes, |it| it.min(bytes)));
+    let _ = setrlimit(resource, Rlimit { current, ..limit });
+}
+
+/// Whether the configured FFmpeg exists. It is not started.
+pub(super) fn is_installed(settings: &Jobs) -> bool {
+    let program = program(settings);
+    if program.components().count() > 1 {
+        return program.is_file();
+    }
+    let folders = std::env::var_os("PATH").unwrap_or_default();
+    std::env::split_paths(&folders).any(|it| it.join(program).is_file())
+}
+
+/// Whether the configured FFmpeg can be used.
+///
+/// # Errors
+/// Why not, and what to do.
+pub async fn check(settings: &Jobs) -> Result<(), String> {
+    let shown = program(settings).display();
+    let printed = async {
+        let mut command = command(settings, None)?;
+        let child = {
+            let _alone = SPAWNING.lock();
+            command
+                .arg("-encoders")
+                .stdin(Stdio::null())
+                .stdout(Stdio::piped())
+                .spawn()?
+        };
+        let _group = Group::of(&child);
+        tokio::time::timeout(CHECK_TIMEOUT, child.wait_with_output()).await?
+    };
+    let checked = match printed.await {
+        Ok(output) if output.status.success() => jobs::ffmpeg::check(
+            &String::from_utf8_lossy(&[output.stderr, output.stdout].concat()),
+            &settings.encoder,
+        ),
+        Ok(output) => Err(last_lines(&String::from_utf8_lossy(&output.stderr))),
+        Err(error) => Err(error.to_string()),
+    };
+    checked.map_err(|why| {
+        format!("{shown} cannot be used ({why}); install FFmpeg 5.1 or later, or set jobs.ffmpeg")
+    })
+}
+
+impl Ffmpeg {
+    /// Starts it. `arguments` is given the descriptors of the pipes for its outputs. `wrong_passphrases` counts
+    /// the SRT handshakes that fail for that reason.
+    pub(super) fn start(
+        settings: &Jobs,
+        wrong_passphrases: Arc<AtomicU64>,
+        launch: Launch,
+        arguments: impl FnOnce(&[i32]) -> Vec<String>,
+    ) -> Result<(Self, ChildStdin, Vec<Tags>), Failure> {
+        let start = || {
+            let ceiling = launch.has_ceiling.then(|| launch.permit.ceiling());
+            let (mut tags, mut command) = (Vec::new(), command(settings, ceiling)?);
+            let alone = SPAWNING.lock();
+            let mut inherited = Vec::new();
+            for _ in 0..launch.outputs {
+                let (read, write) = io::pipe()?;
+                inherited.push(rustix::io::dup(write)?);
+                let pipe = pipe::Receiver::from_owned_fd(read.into())?;
+                tags.push(Tags {
+                    pipe,
+                    buffer: BytesMut::new(),
+                    reader: Reader::new(),
+                    opus: None,
+                });
+            }
+            let numbers: Vec<_> = inherited.iter().map(OwnedFd::as_raw_fd).collect();
+            let mut child = command
+                .args(arguments(&numbers))
+                .stdin(Stdio::piped())
+                .stdout(Stdio::null())
+                .spawn()?;
+            drop((inherited, alone));
+            let group = Group::of(&child);
+            let (input, errors) = child
+                .stdin
+                .take()
+                .zip(child.stderr.take())
+                .ok_or(io::ErrorKind::BrokenPipe)?;
+            let (noticed, overrun) = watch::channel(None);
+            let mut measurements = tokio::time::interval(MEASURE_EVERY);
+            measurements.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            Ok((
+                Self {
+                    group,
+                    child,
+                    said: node::task::spawn(listen(errors, wrong_passphrases, noticed)),
+                    overrun,
+                    permit: launch.permit,
+                    measurements,
+                },
+                input,
+                tags,
+            ))
+        };
+        start().map_err(|error: io::Error| {
+            Failure::new("ffmpeg", &format!("FFmpeg cannot be started: {error}"))
+        })
+    }
+
+    /// Keeps its permit at the memory that it uses, and ends its group after it. Resolves when the worker cannot afford that. Cancel safe.
+    pub(super) async fn outgrown(&mut self) -> Failure {
+        loop {
+            self.measurements.tick().await;
+            if matches!(self.child.try_wait(), Ok(Some(_))) {
+                // The rest of its group would keep its pipes open, and so hide its end.
+                self.group = None;
+            }
+            let used = self.child.id().and_then(anonymous_memory).unwrap_or(0);
+            if let Err(refusal) = self.permit.cover(used) {
+                return refusal;
+            }
+        }
+    }
+
+    /// The overrun that it has named so far.
+    pub(super) fn overrun(&self) -> Option<Overrun> {
+        *self.overrun.borrow()
+    }
+
+    /// Waits for its end, after its outputs have ended. `redact` is applied to what it has said.
+    ///
+    /// # Errors
+    /// It has failed.
+    pub(super) async fn ended(&mut self, redact: impl Fn(&str) -> String) -> Result<(), Failure> {
+        let status = self
+            .child
+            .wait()
+            .await
+            .map_err(|error| Failure::new("ffmpeg", &error.to_string()))?;
+        // The rest of its group would keep its standard error open.
+        self.group = None;
+        if status.success() {
+            return Ok(());
+        }
+        let said = (&mut self.said).await.unwrap_or_default();
+        let said: Vec<_> = said.lines().map(redact).collect();
+        Err(Failure::new(
+            "ffmpeg",
+            &format!(
+                "FFmpeg has ended with {status}: {}",
+                last_lines(&said.join("\n"))
+            ),
+        ))
+    }
+}
+
+impl Tags {
+    /// FFmpeg writes what an [`OpusReader`](jobs::pull::OpusReader) reads.
+    pub(super) fn expect_opus(&mut self) {
+        self.opus = Some(jobs::pull::OpusReader::default());
+    }
+
+    /// The next tag; `None` when FFmpeg has closed the pipe. Cancel safe.
+    pub(super) async fn next(&mut self) -> Result<Option<Tag>, Failure> {
+        let failure = |why: &dyn std::fmt::Display| {
+            Failure::new("ffmpeg", &format!("FFmpeg's output cannot be read: {why}"))
+        };
+        loop {
+            let tag = match &mut self.opus {
+                Some(opus) => opus.handle_bytes(&mut self.buffer),
+                None => (self.reader.handle_bytes(&mut self.buffer)).map_err(|it| failure(&it))?,
+            };
+            if let Some(tag) = tag {
+                return Ok(Some(tag));
+            }
+            if self.buffer.capacity() - self.buffer.len() < READ_SIZE / 16 {
+                self.buffer.reserve(READ_SIZE);
+            }
+            if self
+                .pipe
+                .read_buf(&mut self.buffer)
+                .await
+                .map_err(|it| failure(&it))?
+                == 0
+            {
+                return Ok(None);
+            }
+        }
+    }
+}
+
+fn program(settings: &Jobs) -> &Path {
+    settings.ffmpeg.as_deref().unwrap_or(Path::new("ffmpeg"))
+}
+
+/// The resident bytes of a process that are not pages of files.
+fn anonymous_memory(process: u32) -> Option<u64> {
+    let statm = std::fs::read_to_string(format!("/proc/{process}/statm")).ok()?;
+    let mut pages = statm.split(' ').skip(1).map(|it| it.parse::<u64>().ok());
+    let (resident, of_files) = (pages.next()??, pages.next()??);
+    Some(resident.saturating_sub(of_files) * rustix::param::page_size() as u64)
+}
+
+/// This program.
+fn own_command() -> io::Result<Command> {
+    // The first still names this program after an update has replaced its file.
+    let own = Some(PathBuf::from("/proc/self/exe")).filter(|it| it.exists());
+    Ok(Command::new(own.map_or_else(std::env::current_exe, Ok)?))
+}
+
+/// `ceiling` limits the bytes that the child can allocate.
+fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
+    let mut command = own_command()?;
+    let is_passed = |name: &OsStr| {
+        VARIABLES
+            .iter()
+            .any(|it| name.as_encoded_bytes().starts_with(it.as_bytes()))
+    };
+    command
+        .arg(AS_CHILD)
+        .arg(std::process::id().to_string())
+        .arg(ceiling.unwrap_or(0).to_string())
+        .arg(program(settings));
+    command
+        .env_clear()
+        .envs(std::env::vars_os().filter(|(name, _)| is_passed(name)));
+    // In a group of its own, so that Ctrl-C reaches only the edge, and the children of a wrapper script can be killed.
+    command
+        .process_group(0)
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    Ok(command)
+}
+
+/// Reads a standard error to its end. Returns its last whole lines: a part of a line may have a part of a secret.
+async fn listen(
+    mut errors: ChildStderr,
+    wrong_passphrases: Arc<AtomicU64>,
+    overrun: watch::Sender<Option<Overrun>>,
+) -> String {
+    let (mut said, mut is_within_line) = (Vec::new(), false);
+    while let Ok(read @ 1..) = errors.read_buf(&mut said).await {
+        // An SRT listener goes on after a refused handshake, so its end would be too late to tell.
+        let old = &said[..said.len() - read];
+        let line = old
+            .iter()
+            .rposition(|it| *it == b'\n')
+            .map_or(0, |end| end + 1);
+        let new = String::from_utf8_lossy(&said[line..]);
+        if jobs::ffmpeg::names_wrong_passphrase(&new) {
+            wrong_passphrases.fetch_add(1, Ordering::Relaxed);
+        }
+        if let Some(found) = jobs::ffmpeg::overrun(&new)
+            && !matches!(*overrun.borrow(), Some(Overrun::Frame(_)))
+        {
+            overrun.send_replace(Some(found));
+        }
+        if said.len() > 2 * SAID_MAX {
+            said.drain(..said.len() - SAID_MAX);
+            is_within_line = true;
+        }
+    }
+    let said = String::from_utf8_lossy(&said);
+    said.split_inclusive('\n')
+        .skip(is_within_line.into())
+        .filter(|it| it.ends_with('\n'))
+        .collect()
+}
+
+/// The last different lines, without the addresses in FFmpeg's prefixes, which differ in each run.
+fn last_lines(said: &str) -> String {
+    if said.contains("Protocol not found") {
+        return "this build of FFmpeg lacks the protocol of the URL".to_owned();
+    }
+    let mut lines = Vec::new();
+    for line in said.lines().rev() {
+        let line = line
+            .rsplit_once("] ")
+            .filter(|_| line.starts_with('['))
+            .map_or(line, |(_, rest)| rest)
+            .trim()
+            .trim_start_matches("pipe:0: ");
+        // From release 7 on, it repeats the reason in these lines.
+        let is_empty = line.is_empty() || line.starts_with("Error opening input file");
+        if !is_empty && !lines.contains(&line) && lines.len() < LINES_SHOWN {
+            lines.insert(0, line);
+        }
+    }
+    match lines.is_empty() {
+        true => "it gave no reason".to_owned(),
+        false => lines.join("; ").replace(char::is_control, " "),
+    }
+}

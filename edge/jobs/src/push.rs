@@ -1,0 +1,77 @@
+//! Sends a stream to another server, over RTMP or SRT.
+
+mod rtmp;
+mod srt;
+
+use std::time::{Duration, Instant};
+
+use jobs::endpoint::Scheme;
+use jobs::push::Feed;
+use jobs::wire::{Failure, State};
+use model::{Frame, MediaTime};
+use tokio::time::timeout;
+
+use super::job::{Attempt, Job};
+use super::srt::Link;
+use edge_access::Grant;
+
+/// A destination that closes the connection within this time has refused the stream. MediaMTX decides after 4 s.
+const EARLY: Duration = Duration::from_secs(6);
+
+/// How long a push waits for a rendition of a stream that is live.
+const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// The [`Feed`] of one attempt, with its clock.
+struct Frames {
+    feed: Feed,
+    began: Instant,
+}
+
+impl Frames {
+    fn new(job: &Job) -> Self {
+        Self {
+            feed: Feed::new(!job.rule.definition.omits_silence),
+            began: Instant::now(),
+        }
+    }
+
+    fn push(&mut self, frame: &Frame, time: MediaTime) {
+        let now_ms = u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX);
+        self.feed.push(frame, time, now_ms);
+    }
+}
+
+/// Waits for the stream, and pushes it until it has ended.
+pub(super) fn attempt(job: &Job) -> Attempt<'_> {
+    Box::pin(async move {
+        let Some(endpoint) = job.rule.endpoints.first() else {
+            return Ok(());
+        };
+        let rendition = Some(job.rule.definition.rendition.as_str()).filter(|it| !it.is_empty());
+        let rendition = rendition.map(|name| job.stream.rendition(name)).transpose();
+        let rendition = rendition.map_err(|why| Failure::new("cluster", &why.to_string()))?;
+        let grant = Grant::play_as_server(job.stream.clone()).of_rendition(rendition);
+        let join = || job.context.readers.join(&grant).on_timeline();
+        let mut waiting = join();
+        match job.rule.definition.rendition.as_str() {
+            "" => waiting.begin().await,
+            name => timeout(RENDITION_TIMEOUT, waiting.begin()).await.map_err(|_| {
+                Failure::new("absent", &format!("the stream has no rendition {name}: check that a rule makes it for a source of this height"))
+            })?,
+        }
+        job.set_publish(waiting.publish());
+        job.enter(State::Connecting);
+        job.confirm().await?;
+        if endpoint.scheme == Scheme::Srt {
+            let link = Link::open(job, endpoint).await?;
+            let reader = join();
+            drop(waiting);
+            return srt::send(job, reader, link).await;
+        }
+        let destination = rtmp::Destination::open(job, endpoint).await?;
+        // Destinations expect real time, so it begins at the newest key frame.
+        let reader = join();
+        drop(waiting);
+        destination.send(reader).await
+    })
+}

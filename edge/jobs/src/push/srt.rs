@@ -1,0 +1,122 @@
+//! Sends a stream as MPEG-TS to an SRT listener.
+
+use std::time::Instant;
+
+use jobs::limits::{PUSH_LINGER, STALL};
+use jobs::wire::{Failure, State};
+use model::{Class, Frame};
+use node::telemetry::frames::KeyValue;
+use remux::ts;
+
+use super::{EARLY, Frames};
+use crate::job::Job;
+use crate::remote;
+use crate::srt::Link;
+use edge_egress::{Next, Reader, frame_traces};
+
+struct Destination<'a> {
+    job: &'a Job,
+    link: Link<'a>,
+    writer: ts::Writer,
+    /// The MPEG-TS of one frame.
+    packets: Vec<u8>,
+    /// When the connection last took a frame, or began to drop frames.
+    taken_at: Instant,
+    /// The connection has dropped a frame, and has taken no key frame since.
+    is_skipping: bool,
+    has_video: bool,
+}
+
+/// Pushes the stream until it has ended. SRT has no back pressure: the connection drops the frames for which it has no room.
+pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Result<(), Failure> {
+    job.enter(State::Running);
+    let (began, endpoint) = (Instant::now(), link.endpoint);
+    let mut to = Destination {
+        job,
+        link,
+        writer: ts::Writer::default(),
+        packets: Vec::new(),
+        taken_at: began,
+        is_skipping: false,
+        has_video: false,
+    };
+    // Nothing is known of a stream that has ended before this reader joined.
+    let mut ends = Some(began + PUSH_LINGER);
+    let mut frames = Frames::new(job);
+    frames.feed = frames.feed.with_audio_first();
+    let mut ignore = |_: srt::Received<'_>| {};
+    loop {
+        let next = tokio::select! {
+            // The step is first, so that it transmits each frame before the next one is read.
+            biased;
+            now = to.link.step(&mut ignore) => {
+                let now = now?;
+                if ends.is_some_and(|ends| now >= ends) {
+                    return Ok(());
+                }
+                None
+            }
+            next = reader.next() => Some(next),
+        };
+        match next {
+            Some(Next::Frame { frame, time }) => {
+                ends = None;
+                frames.push(&frame, time);
+                let mut is_key = false;
+                while let Some(frame) = frames.feed.poll() {
+                    is_key |= to.write(&frame)? && frame.class == Class::Key;
+                }
+                if let Some(passing) = is_key.then(|| reader.trace_of(&frame)).flatten() {
+                    let name = KeyValue::new("selvage.job.name", job.rule.about.name.clone());
+                    frame_traces::pass(passing, "frame.push.write", vec![name]);
+                }
+            }
+            Some(Next::Skipped) => job.count_skip(),
+            Some(Next::Unpublished) => ends = Some(Instant::now() + PUSH_LINGER),
+            None => {}
+        }
+        to.link.cover(to.packets.capacity())?;
+        if let Some(ended) = to.link.ended() {
+            ended?;
+            let (code, when) = match began.elapsed() < EARLY {
+                true => ("refused", " at once: check the stream ID and the codecs"),
+                false => ("broken", ""),
+            };
+            let why = format!("{endpoint} has closed the connection{when}");
+            return Err(Failure::new(code, &why));
+        }
+    }
+}
+
+impl Destination<'_> {
+    /// Returns whether the frame is queued.
+    fn write(&mut self, frame: &Frame) -> Result<bool, Failure> {
+        self.packets.clear();
+        self.writer.write(frame, frame.time, &mut self.packets);
+        while let Some(notice) = self.writer.poll_notice() {
+            self.link.job.note_skipped(notice);
+        }
+        if self.packets.is_empty() {
+            return Ok(false);
+        }
+        let now = Instant::now();
+        let is_taken = self.link.send(&self.packets, frame.class, now);
+        self.has_video |= frame.class == Class::Key;
+        let resumes = frame.class == Class::Key || !self.has_video;
+        let is_skipping = !is_taken || self.is_skipping && !resumes;
+        if std::mem::replace(&mut self.is_skipping, is_skipping) != is_skipping {
+            self.job.set_behind(is_skipping);
+            if is_skipping {
+                self.job.count_skip();
+                self.taken_at = now;
+            }
+        }
+        if is_taken {
+            self.job.count(frame.payload.len());
+            self.taken_at = now;
+        } else if frame.class != Class::Delta && now >= self.taken_at + STALL {
+            return Err(remote::deaf(self.link.endpoint));
+        }
+        Ok(is_taken)
+    }
+}

@@ -1,0 +1,414 @@
+//! Drives a [`Transcoder`]: publishes the renditions of a stream, and supervises its FFmpeg.
+
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
+
+use bytes::{Buf as _, Bytes};
+use flv::file::Tag;
+use futures_util::future::{select_all, try_join_all};
+use jobs::ffmpeg::{Bounds, Overrun};
+use jobs::limits::STALL;
+use jobs::memory::{NO_MEMORY, Price, Size};
+use jobs::transcoder::{Outputs, Start, Transcoder, inventory};
+use jobs::wire::{Failure, State};
+use model::{Class, Kind, MediaTime, Position, StreamKey};
+use node::telemetry::frames::{KeyValue, Passing};
+use relay::tap::Tapped;
+use segment::inventory::Inventory;
+use tokio::io::AsyncWriteExt as _;
+use tokio::time::{Instant, interval};
+
+use super::ffmpeg::{Ffmpeg, Launch, Tags};
+use super::job::{Attempt, Job};
+use super::permits::ChildPermit;
+use edge_access::Grant;
+use edge_egress::frame_traces;
+use edge_egress::tap::Tap;
+use edge_ingest::{Options, Source};
+
+/// An FFmpeg that fails after it has worked for this long is replaced at once. Otherwise the job backs off.
+const WORKED: Duration = Duration::from_secs(2);
+
+/// FFmpeg counts as behind from this lag on, in milliseconds. Encoders keep a few frames in any case.
+const BEHIND_MS: u64 = 2_000;
+
+/// How long FFmpeg may take to start, and to encode a few frames. A decoder that keeps slides delays a session by this much.
+const PAST_WITHIN: Duration = Duration::from_secs(5);
+
+/// For how much media time a traced frame is awaited from a rendition, in milliseconds.
+const TRACED_MS: u64 = 10_000;
+
+/// The threads of each encoder. FFmpeg would take one for each core of the machine, whatever its share is, and each takes memory.
+static THREADS: LazyLock<usize> =
+    LazyLock::new(|| std::thread::available_parallelism().map_or(1, |it| it.get().min(16)));
+
+/// The renditions of one publish of the source.
+struct Session<'a> {
+    job: &'a Job,
+    tap: &'a Tap,
+    next: Position,
+    outputs: Outputs,
+    source: Inventory,
+    /// The largest frames that the source has declared or sent.
+    size: Size,
+    transcoder: Transcoder,
+    renditions: Vec<Source>,
+    /// When the present FFmpeg first wrote something.
+    working_since: Option<Instant>,
+    /// Until when the renditions wait for FFmpeg to encode the sparse frames from before the session.
+    past_until: Option<Instant>,
+    /// The traced frames that FFmpeg has not returned yet: the index of the rendition, and the time of the frame.
+    traced: Vec<(usize, MediaTime, Passing)>,
+}
+
+/// Why a session ends.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum End {
+    /// Another one goes on: the source has another publisher or other tracks.
+    Changed,
+    /// The stream is over.
+    Over,
+}
+
+/// Why one FFmpeg has ended without a failure.
+enum Exit {
+    /// The publisher has left, and FFmpeg has written all frames.
+    Concluded,
+    /// The frames have another size or look, so the next FFmpeg needs other filters or a larger permit.
+    Outdated,
+    /// The session ends, too.
+    Ended(End),
+}
+
+/// Makes renditions until the stream is over.
+pub(super) fn attempt(job: &Job) -> Attempt<'_> {
+    Box::pin(async move {
+        let tap = Tap::open(
+            &job.context.streams,
+            &Grant::play_as_server(job.stream.clone()),
+        );
+        loop {
+            let before = Outputs::with_rungs(&job.rule.about.renditions, &job.status().rungs);
+            let wanted = |backlog: &media::Backlog| {
+                let source = inventory(backlog)?;
+                let outputs = outputs_of(job, &before, &source);
+                (outputs != Outputs::default()).then_some((source, outputs))
+            };
+            let (source, outputs) = tap.wait(wanted).await;
+            job.set_publish(tap.publish());
+            let size = declared_size(&source);
+            // A stream that is refused must not get empty renditions.
+            drop(permit(job, &outputs, size)?);
+            job.set_rungs(outputs.rungs.iter().map(|it| it.name.clone()).collect());
+            job.enter(State::Connecting);
+            let renditions = try_join_all(
+                outputs
+                    .names()
+                    .into_iter()
+                    .map(|name| publish(job, &job.stream, name)),
+            )
+            .await?;
+            let last = renditions
+                .iter()
+                .filter_map(Source::last_cut)
+                .max_by_key(|cut| cut.number);
+            let find = |backlog: &media::Backlog| match outputs.is_for_webrtc {
+                true => Start::live(backlog),
+                false => Start::find(backlog, last),
+            };
+            let Ok(start) = tokio::time::timeout(3 * STALL, tap.wait(find)).await else {
+                return Err(Failure::new(
+                    "absent",
+                    "the stream has had no key frame for 30 s",
+                ));
+            };
+            let mut session = Session {
+                job,
+                tap: &tap,
+                next: start.at,
+                transcoder: Transcoder::new(outputs.clone(), &source, &start),
+                outputs,
+                source,
+                size,
+                renditions,
+                working_since: None,
+                past_until: Some(Instant::now() + PAST_WITHIN),
+                traced: Vec::new(),
+            };
+            let end = session.run().await;
+            let end = end.map_err(|it| jobs::ffmpeg::with_remedy(it, &session.source));
+            for rendition in session.renditions {
+                match end {
+                    Ok(End::Over) => rendition.close().await,
+                    Ok(End::Changed) | Err(_) => rendition.abandon().await,
+                }
+            }
+            if end? == End::Over {
+                job.set_rungs(Vec::new());
+                return Ok(());
+            }
+        }
+    })
+}
+
+/// What a job makes of a source, after it has made `before`.
+fn outputs_of(job: &Job, before: &Outputs, source: &Inventory) -> Outputs {
+    match job.rule.about.kind == jobs::Kind::Conversion {
+        true => jobs::conversion::outputs(source),
+        false => before.for_source(&job.rule.about.renditions, source),
+    }
+}
+
+/// The size that FFmpeg must be able to decode, according to the sequence header.
+fn declared_size(source: &Inventory) -> Size {
+    Size::for_source(source.main(Kind::Video).and_then(|it| it.size))
+}
+
+/// The permit for an FFmpeg that makes `outputs` of frames up to `size`.
+fn permit(job: &Job, outputs: &Outputs, size: Size) -> Result<ChildPermit, Failure> {
+    let what = match outputs.rungs.is_empty() {
+        true => "FFmpeg".to_owned(),
+        false => format!("FFmpeg for video of up to {size} pixels"),
+    };
+    job.child_permit(what, Price::of_transcoder(size, &outputs.rungs, *THREADS)?)
+}
+
+/// Opens the publish of a rendition.
+pub(super) async fn publish(job: &Job, source: &StreamKey, name: &str) -> Result<Source, Failure> {
+    let key = source
+        .rendition(name)
+        .map_err(|why| Failure::new("cluster", &format!("the rendition has no name: {why}")))?;
+    let options = Options {
+        has_stamps: true,
+        ..Options::default()
+    };
+    Ok(job
+        .context
+        .ingests
+        .open(Grant::publish_as_server(key), options)
+        .await?)
+}
+
+impl Session<'_> {
+    async fn run(&mut self) -> Result<End, Failure> {
+        loop {
+            self.working_since = None;
+            match self.run_ffmpeg().await {
+                Ok(Exit::Ended(end)) => return Ok(end),
+                Ok(Exit::Outdated) => continue,
+                Ok(Exit::Concluded) => {}
+                Err(failure) => {
+                    let has_worked = self.working_since.is_some_and(|it| it.elapsed() >= WORKED);
+                    // WebRTC viewers have heard the audio of the missed frames, so the next attempt begins at the live point.
+                    let is_late =
+                        self.outputs.is_for_webrtc && self.transcoder.lag_ms() >= BEHIND_MS;
+                    if failure.code != "ffmpeg" || !has_worked || is_late {
+                        return Err(failure);
+                    }
+                    self.job.fail(failure);
+                    self.job.enter(State::Connecting);
+                }
+            }
+            // The publisher has left, and FFmpeg has written all frames. The same publish may still go on.
+            loop {
+                match self.tap.read(&mut self.next.clone()) {
+                    Tapped::Concluded => self.tap.changed().await,
+                    Tapped::Over => return Ok(End::Over),
+                    Tapped::Replaced => return Ok(End::Changed),
+                    Tapped::Frame(_) | Tapped::Pending | Tapped::Dropped => break,
+                }
+            }
+        }
+    }
+
+    /// Runs one FFmpeg.
+    async fn run_ffmpeg(&mut self) -> Result<Exit, Failure> {
+        let (settings, (videos, rate)) =
+            (&self.job.context.settings, self.transcoder.begin_process());
+        let bounds = Bounds {
+            size: self.size,
+            threads: *THREADS,
+        };
+        let arguments = |pipes: &[i32]| {
+            jobs::ffmpeg::transcode(&videos, rate, bounds, &settings.encoder, pipes)
+        };
+        let launch = Launch {
+            permit: permit(self.job, &self.outputs, self.size)?,
+            has_ceiling: settings.encoder.is_empty(),
+            outputs: self.outputs.names().len(),
+        };
+        let (mut ffmpeg, input, pipes) =
+            Ffmpeg::start(settings, Arc::default(), launch, arguments)?;
+        let (mut input, mut pipes) = (
+            Some(input),
+            pipes.into_iter().enumerate().collect::<Vec<_>>(),
+        );
+        let (mut unwritten, mut is_concluded) = (Bytes::new(), false);
+        // The input has ended before the stream, because the video has changed.
+        let mut is_reshaped = false;
+        let (mut checks, mut progress) = (interval(STALL / 10), Instant::now());
+        while !pipes.is_empty() {
+            while !is_concluded && self.transcoder.wants_frames() {
+                let at = self.next;
+                match self.tap.read(&mut self.next) {
+                    Tapped::Frame(frame) if frame.is_boundary() && self.transcoder.reshape() => {
+                        self.next = at;
+                        if !self.transcoder.has_frame() {
+                            return Ok(Exit::Outdated);
+                        }
+                        (is_concluded, is_reshaped) = (true, true);
+                    }
+                    Tapped::Frame(frame) if frame.is_boundary() && self.has_changed() => {
+                        return Ok(Exit::Ended(End::Changed));
+                    }
+                    Tapped::Frame(frame) => {
+                        if frame.class == Class::Key
+                            && let Some(passing) = self.tap.trace_of(&frame)
+                        {
+                            let renditions = 0..self.renditions.len();
+                            self.traced
+                                .extend(renditions.map(|index| (index, frame.time, passing)));
+                        }
+                        self.source.note(&frame);
+                        self.transcoder.push(&frame);
+                        let is_picture = matches!(frame.class, Class::Key | Class::Delta);
+                        if is_picture && self.enlarge(declared_size(&self.source)) {
+                            return Ok(Exit::Outdated);
+                        }
+                    }
+                    Tapped::Pending => break,
+                    // FFmpeg still has the last frames of a source that another one has replaced.
+                    Tapped::Concluded | Tapped::Over | Tapped::Replaced => is_concluded = true,
+                    Tapped::Dropped => {
+                        let why = "FFmpeg is slower than the stream: give this worker more cores, or fewer renditions";
+                        return Err(Failure::new("slow", why));
+                    }
+                }
+            }
+            let awaits_past = self.transcoder.awaits_sparse_frames();
+            self.past_until
+                .take_if(|until| !awaits_past || Instant::now() >= *until);
+            if self.past_until.is_none() {
+                self.publish().await?;
+            }
+            if self.meets_larger_frames(&ffmpeg)? {
+                return Ok(Exit::Outdated);
+            }
+            if unwritten.is_empty() {
+                unwritten = self.transcoder.take_input();
+            }
+            if unwritten.is_empty() && is_concluded {
+                input = None;
+            }
+            let write = async {
+                match &mut input {
+                    Some(input) if !unwritten.is_empty() => input.write(&unwritten).await,
+                    Some(_) | None => std::future::pending().await,
+                }
+            };
+            tokio::select! {
+                written = write => match written {
+                    Ok(written) => unwritten.advance(written),
+                    // Its outputs end, too, and then it says why.
+                    Err(_) => input = None,
+                },
+                (index, tag) = next_tag(&mut pipes) => match tag? {
+                    Some(tag) => {
+                        progress = Instant::now();
+                        self.working_since.get_or_insert(progress);
+                        self.job.enter(State::Running);
+                        self.transcoder.handle_output(pipes[index].0, tag);
+                    }
+                    None => drop(pipes.remove(index)),
+                },
+                () = self.tap.changed() => {}
+                refusal = ffmpeg.outgrown() => return Err(refusal),
+                now = checks.tick() => {
+                    let lag_ms = self.transcoder.lag_ms();
+                    self.job.set_lag(lag_ms);
+                    self.job.set_behind(self.transcoder.expects_output() && lag_ms >= BEHIND_MS);
+                    if !is_concluded && !self.transcoder.expects_output() {
+                        progress = now;
+                    } else if now >= progress + STALL {
+                        self.job.note_timeout();
+                        return Err(Failure::new("ffmpeg", &format!("FFmpeg has written nothing for {} s", STALL.as_secs())));
+                    }
+                }
+            }
+        }
+        let ended = ffmpeg.ended(str::to_owned).await;
+        if self.meets_larger_frames(&ffmpeg)? {
+            return Ok(Exit::Outdated);
+        }
+        ended?;
+        if !is_concluded {
+            return Err(Failure::new("ffmpeg", "FFmpeg has ended before the stream"));
+        }
+        self.transcoder.flush();
+        self.publish().await?;
+        if !is_reshaped {
+            return Ok(Exit::Concluded);
+        }
+        self.enlarge(declared_size(&self.source));
+        Ok(Exit::Outdated)
+    }
+
+    /// Notes that the source has frames of this size. Returns whether the present FFmpeg may not decode them.
+    fn enlarge(&mut self, size: Size) -> bool {
+        let before = self.size;
+        self.size = before.or_larger(size);
+        self.size != before && !self.outputs.rungs.is_empty()
+    }
+
+    /// Whether FFmpeg has met frames that are larger than their sequence header says.
+    ///
+    /// # Errors
+    /// FFmpeg has reached its ceiling.
+    fn meets_larger_frames(&mut self, ffmpeg: &Ffmpeg) -> Result<bool, Failure> {
+        match ffmpeg.overrun() {
+            None => Ok(false),
+            Some(Overrun::Frame(size)) if self.enlarge(size) => Ok(true),
+            Some(Overrun::Frame(_) | Overrun::Allocation) => {
+                let why = format!(
+                    "FFmpeg needs more memory than video of up to {} pixels may take: \
+                     the frames may be larger than the sequence header says",
+                    self.size
+                );
+                Err(Failure::new(NO_MEMORY, &why))
+            }
+        }
+    }
+
+    fn has_changed(&self) -> bool {
+        let outputs = outputs_of(self.job, &self.outputs, &self.source);
+        outputs != self.outputs || self.transcoder.is_exhausted()
+    }
+
+    async fn publish(&mut self) -> Result<(), Failure> {
+        for (index, rendition) in self.renditions.iter_mut().enumerate() {
+            while let Some(frame) = self.transcoder.poll(index) {
+                self.job.count(frame.payload.len());
+                let is_media = matches!(frame.class, Class::Key | Class::Delta);
+                let is_due = |it: &mut (usize, MediaTime, Passing)| {
+                    is_media && it.0 == index && it.1 <= frame.time
+                };
+                for (.., passing) in self.traced.extract_if(.., is_due) {
+                    let name =
+                        KeyValue::new("selvage.rendition", self.outputs.names()[index].to_owned());
+                    frame_traces::pass(passing, "frame.ffmpeg", vec![name]);
+                }
+                // A rendition without video returns no frame for a trace.
+                self.traced
+                    .retain(|it| it.0 != index || frame.time.0 < it.1.0 + TRACED_MS);
+                rendition.push(frame).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The next tag of any pipe, and its index in the list. Cancel safe.
+async fn next_tag(pipes: &mut [(usize, Tags)]) -> (usize, Result<Option<Tag>, Failure>) {
+    let (tag, index, _) = select_all(pipes.iter_mut().map(|(_, tags)| Box::pin(tags.next()))).await;
+    (index, tag)
+}

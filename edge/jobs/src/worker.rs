@@ -1,0 +1,595 @@
+//! The part of an edge that reports to the origins, and runs the jobs that it is offered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use fabric::v1::JobMessage;
+use fabric::v1::jobs_client::JobsClient;
+use jobs::conversion::Conversion;
+use jobs::fallback::DEFAULT_RULE;
+use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER};
+use jobs::wire::{CHECKING_FFMPEG, Command, JobId, Offer, Plan, Report, Role, State};
+use jobs::{About, Catalog, Kind, Rule};
+use model::Backoff;
+use node::failure::Failure;
+use node::link::{Address, PerAddress, Reconnect};
+use node::metrics::{Metrics, level};
+use node::resolve::Addresses;
+use node::shutdown::Drain;
+use node_lease::Leases;
+use parking_lot::{Mutex, MutexGuard};
+use problems::Inspection;
+use problems::job::Watch;
+use serde_json::Value;
+use tokio::sync::{mpsc, watch};
+use tokio::task::{JoinHandle, JoinSet};
+use tokio::time::Instant;
+use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+use tracing::{Level, info, warn};
+
+use super::job::{Context, Job};
+use super::reloading::Configured;
+use super::{align, exchange, fallback, ffmpeg, opus, pull, push, transcode};
+use edge_cluster::channels::Dialling;
+use edge_cluster::origins::Following;
+
+const RECONNECT: Reconnect = Reconnect {
+    link: "jobs",
+    level: Level::DEBUG,
+    backoff: Backoff {
+        first: Duration::from_millis(50),
+        longest: Duration::from_secs(1),
+    },
+    timeout: Duration::from_secs(3),
+};
+
+/// Changes are collected for this long, since many jobs may start together.
+const COLLECT: Duration = Duration::from_millis(30);
+
+/// How often an FFmpeg that cannot be used is checked again.
+const FFMPEG_AGAIN: Duration = Duration::from_secs(5);
+
+/// Former names of rules that are reported. See [`Report::replaced`].
+const REPLACED_MAX: usize = 64;
+
+/// The jobs of this edge. Clones are the same.
+#[derive(Clone, Default)]
+pub struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
+
+struct Entry {
+    job: Arc<Job>,
+    task: JoinHandle<()>,
+    watch: Watch,
+}
+
+/// See the [module](self).
+pub struct Worker {
+    context: Arc<Context>,
+    configured: BTreeMap<String, Rule>,
+    running: Running,
+    /// The report without its rules, and without what changes.
+    report: Report,
+    /// See [`Report::rules`].
+    rules: Rules,
+    /// The last plan, to follow it again with other rules.
+    plan: Option<Plan>,
+    /// When FFmpeg was last checked.
+    ffmpeg_checked: Option<Instant>,
+    /// The running check of FFmpeg, which returns the name of a rule that needs FFmpeg, and why FFmpeg cannot be used.
+    ffmpeg_check: JoinSet<(String, Option<String>)>,
+}
+
+type Rules = Arc<BTreeMap<String, About>>;
+
+/// A report, and its rules apart from it.
+#[derive(Clone)]
+struct Outgoing {
+    report: Arc<Report>,
+    rules: Rules,
+}
+
+/// The connection to one origin.
+struct Link {
+    reports: watch::Receiver<Outgoing>,
+    out: mpsc::Sender<Bytes>,
+    incoming: tonic::Streaming<JobMessage>,
+    /// The rules that the origin has; `None` if it needs them in each report.
+    kept: Rules,
+}
+
+/// Takes the commands of all origins. Only plans and restarts wait for the worker, which may be busy. Clones are the same.
+#[derive(Clone)]
+struct Inbox {
+    commands: mpsc::Sender<Command>,
+    running: Running,
+    leases: Option<Leases>,
+}
+
+impl Inbox {
+    async fn take(&self, command: Command) -> Result<(), Failure> {
+        match command {
+            Command::Plan(_) | Command::Restart(_) => self.commands.send(command).await?,
+            Command::Heard => {
+                if let Some(leases) = &self.leases {
+                    leases.rest_for(REST_AFTER_ANSWER);
+                }
+            }
+            Command::Superseded(successors) => {
+                let running = self.running.lock();
+                for (id, epoch) in successors {
+                    running.get(&id).inspect(|it| it.job.supersede(epoch));
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Outgoing {
+    /// The message for an origin that has the rules `kept`.
+    fn encode(&self, kept: Option<&Rules>) -> Bytes {
+        if kept.is_some_and(|it| Arc::ptr_eq(it, &self.rules)) {
+            return self.report.encode();
+        }
+        let all = BTreeMap::clone(&self.rules).into_iter();
+        let (fallbacks, rules) = all.partition(|(_, it)| it.kind == Kind::Fallback);
+        let whole = Report {
+            rules,
+            fallbacks,
+            has_same_rules: false,
+            ..Report::clone(&self.report)
+        };
+        whole.encode()
+    }
+}
+
+impl Running {
+    /// For `selvage status`. An exchange that has failed here is listed even after it has moved to another edge.
+    pub fn describe(&self) -> Vec<Value> {
+        let describe = |entry: &Entry| {
+            let (status, about) = (entry.job.status(), &entry.job.rule.about);
+            let mut shown = status.show();
+            shown["name"] = about.name.as_str().into();
+            shown["kind"] = about.kind.name().into();
+            shown["target"] = about.target.as_str().into();
+            // A cell of a table.
+            shown["error"] = shown["error"]["message"].clone();
+            (status.role == Role::Worker || status.error.is_some()).then_some(shown)
+        };
+        self.lock().values().filter_map(describe).collect()
+    }
+
+    /// Compares the progress of each job with the clock.
+    pub fn inspect(&self, inspection: &mut Inspection) {
+        for Entry { job, watch, .. } in self.lock().values_mut() {
+            job.inspect(watch, inspection);
+        }
+    }
+
+    /// Registers the metric of their states.
+    pub fn watch(&self, metrics: &Metrics) {
+        let (gauges, this) = (
+            metrics.gauges("selvage_jobs", "Pushes, pulls, transcodes and exchanges with groups at this edge. A job is waiting if its last attempt has failed.", &["kind", "state"]),
+            self.clone(),
+        );
+        metrics.on_scrape(move || {
+            let all: Vec<_> = this
+                .lock()
+                .values()
+                .map(|it| (it.job.rule.about.kind, it.job.status()))
+                .filter(|(_, status)| status.role == Role::Worker)
+                .map(|(kind, status)| (kind, status.state))
+                .collect();
+            for kind in Kind::ALL {
+                for state in State::ALL {
+                    let count = all.iter().filter(|it| **it == (kind, state)).count();
+                    gauges
+                        .with_label_values(&[kind.name(), state.name()])
+                        .set(level(count));
+                }
+            }
+            std::future::ready(())
+        });
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<JobId, Entry>> {
+        self.0.lock()
+    }
+}
+
+impl Worker {
+    pub fn new(edge: String, rules: Configured, context: Context, running: Running) -> Self {
+        let settings = &context.settings;
+        let report = Report {
+            edge,
+            has_same_rules: true,
+            keeps_rules: true,
+            knows_fallbacks: true,
+            is_worker: settings.worker,
+            takes_confirmed: settings.confirm_hosts,
+            lacks_ffmpeg: Some(CHECKING_FFMPEG.to_owned()),
+            misses_ffmpeg: !ffmpeg::is_installed(settings),
+            transcodes: settings.transcodes,
+            exchanges: context
+                .exchanges
+                .rules()
+                .map(|it| (it.about.name.clone(), it.definition.streams.clone()))
+                .collect(),
+            ..Report::default()
+        };
+        let mut worker = Self {
+            context: Arc::new(context),
+            configured: BTreeMap::new(),
+            running,
+            report,
+            rules: Rules::default(),
+            plan: None,
+            ffmpeg_checked: None,
+            ffmpeg_check: JoinSet::new(),
+        };
+        worker.configure(rules);
+        worker
+    }
+
+    /// Takes over the rules of the configuration. Until the leader has sent its plan, the edge knows only these.
+    fn configure(&mut self, Configured { rules, hosts }: Configured) {
+        let now: BTreeMap<_, _> = rules
+            .iter()
+            .map(|it| (it.about.name.clone(), it.about.clone()))
+            .collect();
+        let before = std::mem::replace(&mut self.rules, Arc::new(now));
+        let (report, now) = (&mut self.report, &self.rules);
+        // The default name of a push depends on its key.
+        let has_successor = |old: &&About| {
+            let mut new = now.values().filter(|it| !before.contains_key(&it.name));
+            new.any(|it| {
+                (it.kind, &it.streams, &it.target) == (old.kind, &old.streams, &old.target)
+            })
+        };
+        let gone = before.values().filter(|it| !now.contains_key(&it.name));
+        let replaced: Vec<_> = gone
+            .filter(has_successor)
+            .map(|it| it.name.clone())
+            .collect();
+        report.replaced.retain(|it| !now.contains_key(it));
+        report.replaced.extend(replaced);
+        report
+            .replaced
+            .drain(..report.replaced.len().saturating_sub(REPLACED_MAX));
+        (report.hosts, report.loaded_ms) = (hosts, node::clock::now_ms());
+
+        if self.plan.is_none() {
+            self.context.streams.jobs().set_catalog(Catalog {
+                rules: now.values().cloned().collect(),
+                served: Some(BTreeSet::new()),
+                ..Catalog::default()
+            });
+        }
+        let configured = rules
+            .into_iter()
+            .chain(self.context.exchanges.rules().cloned());
+        self.configured = configured.map(|it| (it.about.name.clone(), it)).collect();
+    }
+
+    /// Runs until it is dropped. When `drain` starts it gives up its jobs, and goes on reporting what its viewers want.
+    pub async fn run(
+        mut self,
+        dialling: Dialling,
+        following: Following,
+        addresses: watch::Receiver<Addresses>,
+        mut rules: watch::Receiver<Configured>,
+        drain: Drain,
+    ) {
+        let directory = self.context.streams.jobs().clone();
+        self.check_ffmpeg(&directory.catalog().rules);
+        if let Some(Ok((rule, lacks))) = self.ffmpeg_check.join_next().await {
+            self.note_ffmpeg(&rule, lacks);
+        }
+        let reports = watch::Sender::new(self.report());
+        let (commands, mut commanded) = mpsc::channel(1);
+        let inbox = Inbox {
+            commands,
+            running: self.running.clone(),
+            leases: self.context.leases.clone(),
+        };
+        let mut links = PerAddress::new(addresses);
+        let attend = |address, listed| {
+            attend(
+                dialling.clone(),
+                following.clone(),
+                (address, listed),
+                reports.subscribe(),
+                inbox.clone(),
+            )
+        };
+        links.update(attend);
+        loop {
+            let has_rules =
+                !directory.catalog().rules.is_empty() || !self.report.exchanges.is_empty();
+            tokio::select! {
+                Some(command) = commanded.recv() => match command {
+                    Command::Plan(plan) => self.follow(plan).await,
+                    Command::Restart(name) => {
+                        let running = self.running.lock();
+                        running.iter().filter(|(id, _)| id.rule == name).for_each(|(_, it)| it.job.restart());
+                    }
+                    Command::Heard | Command::Superseded(_) => {}
+                },
+                Ok(()) = rules.changed() => {
+                    let configured = rules.borrow_and_update().clone();
+                    self.configure(configured);
+                    if let Some(plan) = self.plan.take() {
+                        self.follow(plan).await;
+                    }
+                }
+                Some(Ok((rule, lacks))) = self.ffmpeg_check.join_next() => self.note_ffmpeg(&rule, lacks),
+                () = links.changed() => links.update(attend),
+                () = directory.notified() => tokio::time::sleep(COLLECT).await,
+                () = tokio::time::sleep(REPORT_EVERY), if has_rules => {}
+                () = drain.draining(), if !self.report.is_draining => {
+                    (self.report.is_draining, self.report.is_worker) = (true, false);
+                    self.keep(Vec::new()).await;
+                }
+            }
+            self.check_ffmpeg(&directory.catalog().rules);
+            reports.send_replace(self.report());
+        }
+    }
+
+    async fn follow(&mut self, mut plan: Plan) {
+        if std::mem::take(&mut plan.keeps_jobs) {
+            plan.offers = self.plan.take().map(|it| it.offers).unwrap_or_default();
+        }
+        self.plan = Some(plan.clone());
+        self.offer_default_fallback(plan.rules.iter().any(|it| it.kind == Kind::Push));
+        let Plan {
+            cluster,
+            rules,
+            unserved,
+            failing,
+            unconverted,
+            on_fallback,
+            offers,
+            served,
+            ..
+        } = plan;
+        self.context.gate.learn_suffixes(Catalog::suffixes(&rules));
+        self.context.streams.jobs().set_catalog(Catalog {
+            cluster,
+            rules,
+            unserved,
+            failing,
+            unconverted,
+            on_fallback,
+            served,
+        });
+        let is_taken = |rule: &Rule| match rule.about.kind {
+            Kind::Exchange => !self.report.is_draining,
+            Kind::Push | Kind::Pull | Kind::Renditions | Kind::Fallback | Kind::Conversion => {
+                self.report.is_worker
+            }
+        };
+        let offers: Vec<_> = offers
+            .into_iter()
+            .filter_map(|offer| Some((self.rule(&offer).filter(is_taken)?, offer)))
+            .collect();
+        self.keep(offers).await;
+    }
+
+    /// Adds the default fallback to the rules of the configuration while the cluster has a push.
+    fn offer_default_fallback(&mut self, has_push: bool) {
+        let settings = &self.context.settings;
+        let is_wanted = has_push && !self.report.misses_ffmpeg;
+        let rule = jobs::fallback::default_rule(settings.default_fallback).filter(|_| is_wanted);
+        if rule.is_some() == self.rules.contains_key(DEFAULT_RULE) {
+            return;
+        }
+        let mut rules = BTreeMap::clone(&self.rules);
+        rules.remove(DEFAULT_RULE);
+        if let Some(rule) = rule {
+            rules.insert(DEFAULT_RULE.to_owned(), rule.about.clone());
+            self.configured.insert(DEFAULT_RULE.to_owned(), rule);
+        }
+        self.rules = Arc::new(rules);
+    }
+
+    /// The rule of an offer. The origin has checked the hosts, too, but this edge makes the connection.
+    fn rule(&self, offer: &Offer) -> Option<Rule> {
+        let Some(stored) = &offer.stored else {
+            let configured = self.configured.get(&offer.id.rule).cloned();
+            return configured.or_else(|| Some(Conversion::named(&offer.id.rule)?.rule()));
+        };
+        let rule = Rule::new(stored.clone()).ok()?;
+        let (listed, takes_confirmed) = (&self.report.hosts, self.report.takes_confirmed);
+        let is_allowed = rule.about.refused_host(listed, takes_confirmed).is_none();
+        (is_allowed && stored.ca.is_none()).then_some(rule)
+    }
+
+    /// Ends all other jobs, and then starts those that are new.
+    async fn keep(&self, offers: Vec<(Rule, Offer)>) {
+        let offers: BTreeMap<_, _> = offers
+            .into_iter()
+            .map(|(rule, it)| (it.id.clone(), (rule, it)))
+            .collect();
+        let is_over = |id: &JobId, it: &mut Entry| {
+            offers.get(id).is_none_or(|(rule, _)| *rule != it.job.rule)
+        };
+        let ended: Vec<_> = self.running.lock().extract_if(.., is_over).collect();
+        for (id, mut entry) in ended {
+            entry.task.abort();
+            let _ = (&mut entry.task).await;
+            info!(
+                name = id.rule,
+                stream = id.stream,
+                "{} ends at this edge",
+                entry.job.rule.about.kind.name()
+            );
+        }
+        let listed: Arc<[String]> = self.report.hosts.as_slice().into();
+        let mut running = self.running.lock();
+        for (id, (rule, offer)) in offers {
+            // A confirmation covers the hosts that the rule names, and none that they redirect to.
+            let named = rule.about.hosts.iter().map(|it| it.name.clone());
+            let hosts = match rule.about.is_confirmed && self.report.takes_confirmed {
+                true => listed.iter().cloned().chain(named).collect(),
+                false => listed.clone(),
+            };
+            if let Some(entry) = running.get(&id) {
+                entry.job.update(offer, &hosts);
+            } else if let Some(job) =
+                Job::new(offer, rule, &hosts, self.context.clone()).map(Arc::new)
+            {
+                let task = node::task::spawn(run(job.clone()));
+                running.insert(
+                    id,
+                    Entry {
+                        job,
+                        task,
+                        watch: Watch::default(),
+                    },
+                );
+            }
+        }
+    }
+
+    /// Looks at FFmpeg when a rule first needs it, and again for as long as it cannot be used. The check runs in a task, because
+    /// a worker that stops reporting loses all its jobs.
+    fn check_ffmpeg(&mut self, rules: &[About]) {
+        let is_due =
+            |at: Instant| self.report.lacks_ffmpeg.is_some() && at.elapsed() >= FFMPEG_AGAIN;
+        if !self.report.is_worker
+            || !self.ffmpeg_check.is_empty()
+            || !self.ffmpeg_checked.is_none_or(is_due)
+        {
+            return;
+        }
+        let Some(rule) = rules.iter().find(|it| it.needs_ffmpeg) else {
+            return;
+        };
+        let (context, rule) = (self.context.clone(), rule.name.clone());
+        let check = async move { (rule, ffmpeg::check(&context.settings).await.err()) };
+        self.ffmpeg_check.spawn(node::task::boxed(check));
+    }
+
+    fn note_ffmpeg(&mut self, rule: &str, lacks: Option<String>) {
+        if let Some(why) = lacks.as_ref().filter(|_| lacks != self.report.lacks_ffmpeg) {
+            warn!(
+                name = rule,
+                "this edge runs no job that needs FFmpeg: {why}"
+            );
+        }
+        (self.report.lacks_ffmpeg, self.ffmpeg_checked) = (lacks, Some(Instant::now()));
+    }
+
+    fn report(&self) -> Outgoing {
+        let jobs = self
+            .running
+            .lock()
+            .values()
+            .map(|it| it.job.status())
+            .collect();
+        let mut report = Report {
+            jobs,
+            leases_since: self.context.leases.as_ref().map(|it| it.since().0),
+            ..self.report.clone()
+        };
+        self.context.streams.jobs().report(&mut report);
+        Outgoing {
+            report: Arc::new(report),
+            rules: self.rules.clone(),
+        }
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn run(job: Arc<Job>) {
+    let attempt = match job.rule.about.kind {
+        Kind::Push => push::attempt,
+        Kind::Pull => return pull::run(&job).await,
+        Kind::Renditions if job.aligns() => align::attempt,
+        Kind::Renditions => transcode::attempt,
+        Kind::Conversion if job.rule.about.name == Conversion::Audio.name() => opus::attempt,
+        Kind::Conversion => transcode::attempt,
+        Kind::Exchange => return exchange::run(&job).await,
+        Kind::Fallback => return fallback::run(&job).await,
+    };
+    job.run(&mut || attempt(&job)).await;
+}
+
+/// Keeps a link to one origin while its address is listed.
+async fn attend(
+    dialling: Dialling,
+    following: Following,
+    (address, listed): (Address, watch::Receiver<Addresses>),
+    reports: watch::Receiver<Outgoing>,
+    inbox: Inbox,
+) {
+    let Dialling {
+        settings,
+        tls,
+        calls,
+    } = &dialling;
+    let (reports, inbox) = (&reports, &inbox);
+    let (following, at) = (&following, &address);
+    let connect = |address| async move {
+        let channel = node::link::dial(&address, settings, tls.as_ref()).await?;
+        let mut client = JobsClient::new(calls.timed(channel))
+            .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+        let (mut reports, (out, outgoing)) = (reports.clone(), mpsc::channel(1));
+        let first = reports.borrow_and_update().clone();
+        out.send(first.encode(None)).await?;
+        let incoming = client
+            .attend(ReceiverStream::new(outgoing).map(|json| JobMessage { json }))
+            .await?;
+        Ok::<_, Failure>(Link {
+            reports,
+            out,
+            incoming: incoming.into_inner(),
+            kept: first.rules,
+        })
+    };
+    let serve = |link: Link| async move {
+        let Link {
+            mut reports,
+            out,
+            mut incoming,
+            mut kept,
+        } = link;
+        let send = async {
+            while let (Ok(()), Ok(room)) = (reports.changed().await, out.reserve().await) {
+                let next = reports.borrow_and_update().clone();
+                room.send(next.encode(Some(&kept)));
+                kept = next.rules;
+            }
+            Ok(())
+        };
+        let receive = async {
+            let mut rules = Vec::new();
+            while let Some(message) = incoming.message().await? {
+                let mut command = Command::decode(&message.json).ok_or("an unknown command")?;
+                match &mut command {
+                    Command::Plan(plan) if plan.has_same_rules => plan.rules.clone_from(&rules),
+                    Command::Plan(plan) => rules.clone_from(&plan.rules),
+                    Command::Restart(_) | Command::Heard | Command::Superseded(_) => {}
+                }
+                inbox.take(command).await?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            ended = send => ended,
+            ended = receive => ended,
+            why = following.until_foreign(at) => Err(why),
+        }
+    };
+    let candidates = || listed.borrow().contains(&address).then(|| address.clone());
+    RECONNECT.run(candidates, connect, serve).await;
+}

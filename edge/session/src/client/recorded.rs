@@ -1,0 +1,360 @@
+//! Recordings that a client plays.
+
+mod transitions;
+
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use amf::Value;
+use model::StreamKey;
+use node::budget::Short;
+use recording::{Piece, Wanted};
+use rtmp::StreamId;
+use session::{Notice, PlayStart, PlayWindow, Refusal, Reply, RequestId};
+use tracing::debug;
+
+use super::Client;
+use super::state::{Role, State};
+use edge_access::{Grant, Play};
+use edge_cluster::library::{Found, Missing};
+use edge_cluster::streams::CUT_OFF;
+use edge_config::prices;
+use edge_egress::viewers::{Recorded, Step};
+use edge_observe::trace::Fault;
+use edge_transport::Transport;
+
+/// A player that takes what there is gets the recording if there is no live media by then. Live streams that are
+/// published are much faster.
+const LIVE_PATIENCE: Duration = Duration::from_millis(150);
+
+/// How often it is looked for again if the stream seems to be published, and sends nothing.
+const LIVE_AGAIN: Duration = Duration::from_millis(500);
+
+/// How often a recording is looked at that is played to its end while it grows.
+const GROW_EVERY: Duration = Duration::from_secs(1);
+
+impl Client {
+    /// Looks for a recording, and calls `go_on` unless the client has withdrawn its request.
+    pub(super) fn look_up(
+        self: &Rc<Self>,
+        grant: &Grant<Play>,
+        go_on: impl FnOnce(&Rc<Self>, &mut State, Found, Instant) + 'static,
+    ) {
+        let (client, grant) = (self.clone(), grant.clone());
+        node::task::spawn_local(async move {
+            let found = client.context.settings.recordings.find_newest(&grant).await;
+            client.update(|state, now| {
+                if state.ending.is_none() {
+                    go_on(&client, state, found, now);
+                }
+            });
+        });
+    }
+
+    /// A piece that the client plays is needed.
+    fn load(self: &Rc<Self>, id: StreamId, grant: Grant<Play>, piece: Piece) {
+        let client = Rc::downgrade(self);
+        let recordings = self.context.settings.recordings.clone();
+        node::task::spawn_local(async move {
+            let content = loop {
+                let loaded = recordings.load(&grant, &piece).await;
+                // A segment that is gone may have been replaced by a longer one.
+                if let Err(missing @ (Missing::Origin | Missing::Store | Missing::Memory(_))) =
+                    loaded
+                {
+                    grant.trace().fail(missing.into());
+                }
+                match loaded {
+                    // The player waits, as it does for a slow network.
+                    Err(Missing::Store | Missing::Memory(_))
+                        if client.upgrade().is_some_and(|it| it.plays(id, &grant)) =>
+                    {
+                        tokio::time::sleep(GROW_EVERY).await;
+                    }
+                    loaded => break loaded.ok(),
+                }
+            };
+            let Some(client) = client.upgrade() else {
+                return;
+            };
+            client.update(|state, _| {
+                if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
+                    play.handle_content(grant.stream(), &piece, content);
+                }
+            });
+        });
+    }
+
+    /// Whether a message stream still plays the recording of this grant.
+    fn plays(&self, id: StreamId, grant: &Grant<Play>) -> bool {
+        let state = self.state.borrow();
+        matches!(state.streams.get(&id), Some(Role::Recorded(play)) if play.grant().is(grant))
+    }
+
+    /// The client has played everything that was recorded, and the recording goes on.
+    fn grow(self: &Rc<Self>, id: StreamId, grant: Grant<Play>, after: Duration) {
+        let client = Rc::downgrade(self);
+        let recordings = self.context.settings.recordings.clone();
+        node::task::spawn_local(async move {
+            tokio::time::sleep(after).await;
+            let found = recordings.find_newest(&grant).await;
+            let Some(client) = client.upgrade() else {
+                return;
+            };
+            client.update(|state, _| {
+                if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
+                    play.handle_found(grant.stream(), found);
+                }
+            });
+        });
+    }
+}
+
+impl State {
+    /// The client wants a recording from a certain time on, or another one behind the one that it plays. Players that do
+    /// not know that a stream is live ask for its beginning (librtmp without `live=1`), and get the live stream if nothing
+    /// is recorded.
+    pub(super) fn play_recorded(
+        &mut self,
+        own: &Rc<Client>,
+        (request, id): (RequestId, StreamId),
+        grant: Grant<Play>,
+        window: PlayWindow,
+    ) {
+        let trace = grant.trace().clone();
+        trace.set_recorded(true);
+        self.searching.insert(request, id);
+        own.look_up(&grant.clone(), move |own, state, found, now| {
+            if state.searching.remove(&request).is_none() {
+                // The client has withdrawn it.
+                return;
+            }
+            if let Err(short) = state.charge_recording(&grant, &found) {
+                return state.refuse_play(own, request, &grant, short.into(), now);
+            }
+            let is_nothing = found.newest.entries().is_empty();
+            let may_be_live = found.unplayable.is_none() || found.is_live;
+            let wanted = wanted(window);
+            match state.streams.get_mut(&id) {
+                Some(Role::Recorded(play)) if !is_nothing => play.append(grant, found, wanted),
+                None if !is_nothing => {
+                    let play = Recorded::new(id, grant, found, wanted, state.tracks);
+                    state.streams.insert(id, Role::Recorded(Box::new(play)));
+                }
+                None if wanted.start_ms == 0 && may_be_live => {
+                    trace.set_recorded(false);
+                    return state.play_live(own, (request, id), grant, window, now);
+                }
+                Some(_) | None => {
+                    trace.close(found.why_nothing(own.is_cut_off()));
+                    let refusal = match found.unplayable {
+                        Some(why) => Refusal::Failed {
+                            description: why.to_string(),
+                        },
+                        None if own.is_cut_off() || found.is_unavailable => Refusal::Failed {
+                            description: CUT_OFF.to_owned(),
+                        },
+                        None => Refusal::StreamNotFound,
+                    };
+                    debug!(client = own.number, stream = %grant.stream(), "nothing is recorded");
+                    return state.reply(request, Reply::Refuse(refusal), now);
+                }
+            }
+            trace.start_playing(|| None);
+            state.reply(request, Reply::AcceptRecorded, now);
+        });
+    }
+
+    /// The client takes a live stream or a recording. It waits for the live stream, and gets the recording if that does
+    /// not come.
+    pub(super) fn fall_back(
+        &mut self,
+        own: &Rc<Client>,
+        id: StreamId,
+        grant: Grant<Play>,
+        window: PlayWindow,
+        now: Instant,
+    ) {
+        let is_waiting = move |state: &Self, key: &StreamKey| match state.streams.get(&id) {
+            Some(Role::Playing(play)) => play.stream().key() == key && !play.stream().is_joinable(),
+            Some(Role::Recorded(_) | Role::Publishing(_)) | None => false,
+        };
+        if !is_waiting(self, grant.stream()) {
+            return self.session.handle_notice(id, Notice::Searched, now);
+        }
+        let client = Rc::downgrade(own);
+        let recordings = own.context.settings.recordings.clone();
+        node::task::spawn_local(async move {
+            let mut patience = LIVE_PATIENCE;
+            loop {
+                tokio::time::sleep(patience).await;
+                let searched = |client: &Rc<Client>| {
+                    client.update(|state, now| {
+                        state.session.handle_notice(id, Notice::Searched, now);
+                    });
+                };
+                let waits = |client: Rc<Client>| {
+                    let is_waiting = is_waiting(&client.state.borrow(), grant.stream());
+                    if !is_waiting {
+                        searched(&client);
+                    }
+                    is_waiting
+                };
+                if !client.upgrade().is_some_and(waits) {
+                    return;
+                }
+                let found = recordings.find(&grant).await;
+                let Some(client) = client.upgrade() else {
+                    return;
+                };
+                if !waits(client.clone()) {
+                    return;
+                }
+                if found.is_unavailable || found.is_live || found.timeline.entries().is_empty() {
+                    searched(&client);
+                }
+                if found.is_unavailable {
+                    // The recording may return, or a publisher may come.
+                    patience = GROW_EVERY;
+                    continue;
+                }
+                if found.timeline.entries().is_empty() {
+                    if let Some(why) = found.unplayable.filter(|_| !found.is_live) {
+                        grant
+                            .trace()
+                            .close(Fault::new("unplayable", why.to_string()));
+                        client.update(|state, now| state.give_up(&client, id, &why, now));
+                    }
+                    return;
+                }
+                if !found.is_live {
+                    return client.update(|state, now| {
+                        state.turn_to_recording(&client, id, (grant, found, window), now);
+                    });
+                }
+                // The publisher may have left a moment ago.
+                patience = LIVE_AGAIN;
+            }
+        });
+    }
+
+    /// Charges the play of a recording, apart from the segment that it reads.
+    fn charge_recording(&self, grant: &Grant<Play>, found: &Found) -> Result<(), Short> {
+        grant.charge(
+            found.memory()
+                + match self.transport {
+                    _ if found.newest.entries().is_empty() => 0,
+                    Transport::Bytes(_) => prices::RECORDED_PLAY,
+                    Transport::Flows(_) => prices::RECORDED_FLOWS,
+                },
+        )
+    }
+
+    /// Ends a play of a live stream, and tells the client why.
+    pub(super) fn give_up(&mut self, own: &Rc<Client>, id: StreamId, why: &str, now: Instant) {
+        if self.ending.is_some() {
+            return;
+        }
+        if let Some(live) = self.streams.remove(&id) {
+            self.drop_role(own, live);
+        }
+        self.session.fail_play(id, why.to_owned());
+        self.settle(own, now);
+    }
+
+    /// A client that waits for a live stream gets the recording.
+    fn turn_to_recording(
+        &mut self,
+        own: &Rc<Client>,
+        id: StreamId,
+        (grant, found, window): (Grant<Play>, Found, PlayWindow),
+        now: Instant,
+    ) {
+        if self.ending.is_some() {
+            return;
+        }
+        if let Err(short) = self.charge_recording(&grant, &found) {
+            grant.trace().close(short.into());
+            return self.give_up(own, id, &short.to_string(), now);
+        }
+        debug!(client = own.number, stream = %grant.stream(), "not published: playing its recording");
+        grant.trace().set_recorded(true);
+        grant.trace().start_playing(|| None);
+        if let Some(live) = self.streams.remove(&id) {
+            self.drop_role(own, live);
+        }
+        let play = Recorded::new(id, grant, found, wanted(window), self.tracks);
+        self.streams.insert(id, Role::Recorded(Box::new(play)));
+        self.session.handle_notice(id, Notice::Recorded, now);
+    }
+
+    /// `getStreamLength`: what is recorded so far; 0 for a stream that the client may not play.
+    pub(super) fn tell_length(
+        &mut self,
+        own: &Rc<Client>,
+        request: RequestId,
+        (key, query): (StreamKey, &str),
+        now: Instant,
+    ) {
+        let Some(grant) = self.playable(own, key, query) else {
+            return self.reply(request, Reply::Result(Value::Number(0.0)), now);
+        };
+        own.look_up(&grant, move |_, state, found, now| {
+            #[allow(clippy::cast_precision_loss, reason = "it is exact for centuries")]
+            let seconds = found.newest.duration_ms() as f64 / 1_000.0;
+            state.reply(request, Reply::Result(Value::Number(seconds)), now);
+        });
+    }
+
+    /// Acts on what a play of a recording needs. Returns whether it can be written on at once.
+    pub(super) fn handle_step(&mut self, own: &Rc<Client>, id: StreamId, step: Step) -> bool {
+        let now = Instant::now();
+        match step {
+            Step::Written => return true,
+            Step::Nothing => {}
+            Step::Load(grant, piece) => own.load(id, grant, piece),
+            Step::Grow(grant) => {
+                if self.catch_up(own, id) {
+                    return true;
+                }
+                own.grow(id, grant, GROW_EVERY);
+            }
+            Step::Renew(grant) => own.grow(id, grant, Duration::ZERO),
+            Step::Transitioned => {
+                self.session.handle_notice(id, Notice::Transitioned, now);
+                self.settle(own, now);
+                return true;
+            }
+            Step::Switched => {
+                self.session.handle_notice(id, Notice::Switched, now);
+                self.settle(own, now);
+                return true;
+            }
+            Step::Complete(ms, bytes) => {
+                self.streams.remove(&id);
+                let notice = Notice::Complete { ms, bytes };
+                self.session.handle_notice(id, notice, now);
+                self.settle(own, now);
+            }
+        }
+        false
+    }
+}
+
+/// The part of a recording that a client asks for.
+#[allow(
+    clippy::cast_possible_truncation,
+    clippy::cast_sign_loss,
+    reason = "it saturates"
+)]
+fn wanted(window: PlayWindow) -> Wanted {
+    let millis = |seconds: f64| (seconds * 1_000.0) as u64;
+    let start_ms = match window.start {
+        PlayStart::Recorded(second) => millis(second),
+        PlayStart::Live | PlayStart::LiveOrRecorded => 0,
+    };
+    Wanted {
+        start_ms,
+        length_ms: window.seconds.map(millis),
+    }
+}

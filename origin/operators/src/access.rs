@@ -1,0 +1,142 @@
+//! What operators decide at an origin for all edges: keys and bans.
+
+use std::time::Duration;
+
+use api::live::{check_confirmed, refuse_ban};
+use api::{ClientId, Error, KeyChange};
+use fabric::v1::access_change::Change;
+use fabric::v1::access_server::Access as _;
+use fabric::v1::session_question::Wanted;
+use fabric::v1::{AccessBan, AccessChange, SessionPage};
+use serde_json::{Value, json};
+use tonic::Request;
+
+use super::running::{CHANGE_TIMEOUT, Running, decided};
+use origin_service::fms::Witnesses;
+
+/// How long a list waits for the log. After that it shows what this origin knows.
+const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The same without a leader or with a failing disk. Such an outage lasts, and operators need the lists during it.
+const OUTAGE_TIMEOUT: Duration = Duration::from_millis(300);
+
+impl Running {
+    /// Waits until this origin knows the changes that were acknowledged, also by other origins.
+    pub(super) async fn catch_up(&self) {
+        let (mut lead, mut disk) = (self.lead.clone(), self.raft.disk_fault());
+        let outage = async {
+            tokio::time::sleep(OUTAGE_TIMEOUT).await;
+            tokio::select! {
+                _ = lead.wait_for(|it| it.leader.is_none()) => {}
+                _ = disk.wait_for(Option::is_some) => {}
+            }
+        };
+        tokio::select! {
+            _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()) => {}
+            () = outage => {}
+        }
+    }
+
+    /// Refuses clients for a time. Unless `newcomers_only`, all edges disconnect them.
+    pub(super) async fn ban(
+        &self,
+        whom: String,
+        seconds: u64,
+        newcomers_only: bool,
+    ) -> Result<(), Error> {
+        let ban = AccessBan {
+            whom,
+            at: 0,
+            seconds,
+            newcomers_only,
+        };
+        let change = Some(Change::Ban(ban));
+        check_confirmed(&self.change(AccessChange { change }).await?)
+    }
+
+    pub(super) async fn bans(&self) -> Value {
+        self.catch_up().await;
+        api::state::bans(&self.raft.access().borrow(), node::clock::now_ms() / 1_000)
+    }
+
+    /// A ban without a duration replaces the one before, and disconnects nobody.
+    pub(super) async fn lift_ban(&self, whom: String) -> Result<(), Error> {
+        let bans = self.bans().await;
+        let all = bans["bans"].as_array().into_iter().flatten();
+        // One network has many spellings.
+        let network = |name: &str| name.parse::<access::Network>().ok();
+        let is_meant = |name: &&str| {
+            *name == whom || network(name).is_some_and(|it| Some(it) == network(&whom))
+        };
+        let name = all.filter_map(|ban| ban["name"].as_str()).find(is_meant);
+        let name = name.ok_or_else(|| Error::NotFound(format!("there is no ban of {whom}")))?;
+        self.ban(name.to_owned(), 0, true).await
+    }
+
+    /// Ends one publish or play, and bans its address for a time.
+    pub(super) async fn kick_client(&self, id: ClientId, seconds: u64) -> Result<(), Error> {
+        let client = SessionPage {
+            after_edge: id.edge.clone(),
+            after: id.number,
+            ..SessionPage::default()
+        };
+        if seconds > 0 {
+            let publishes = self
+                .edges(Wanted::Summary(true))
+                .await
+                .answers
+                .remove(&id.edge);
+            let mut publishes = publishes.into_iter().flat_map(|it| it.sessions);
+            if let Some(refusal) = publishes
+                .find(|it| it.number == id.number)
+                .as_ref()
+                .and_then(refuse_ban)
+            {
+                return Err(refusal);
+            }
+        }
+        let edges = self.edges(Wanted::Close(client)).await;
+        if edges.silent.contains(&id.edge) {
+            return Err(Error::Unavailable(format!("{} does not answer", id.edge)));
+        }
+        let closed = edges
+            .answers
+            .get(&id.edge)
+            .and_then(|it| it.sessions.first());
+        let closed = closed.ok_or_else(|| Error::NotFound(format!("there is no client {id}")))?;
+        if seconds > 0 {
+            self.ban(closed.address.clone(), seconds, false).await?;
+        }
+        match edges.answers.get(&id.edge).is_some_and(|it| it.is_late) {
+            true => Err(Error::Unavailable(format!(
+                "{} has not disconnected {id} yet",
+                id.edge
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    pub(super) async fn keys(&self) -> Value {
+        self.catch_up().await;
+        let keys: Value = serde_json::from_str(&self.access.list()).unwrap_or_default();
+        json!({ "keys": keys })
+    }
+
+    pub(super) async fn change_key(&self, change: KeyChange) -> Result<Value, Error> {
+        let revokes = matches!(change, KeyChange::Revoke(_));
+        let prepared = change.prepare(node::admin::new_key)?;
+        let unconfirmed = self.change(prepared.change).await?;
+        // The response to any other change has the only copy of a secret.
+        if revokes {
+            check_confirmed(&unconfirmed)?;
+        }
+        Ok(prepared.response)
+    }
+
+    /// Returns the edges that have not confirmed the change.
+    pub(super) async fn change(&self, asked: AccessChange) -> Result<Vec<String>, Error> {
+        let change = self.access.change(Request::new(asked));
+        let changed = decided(CHANGE_TIMEOUT + Witnesses::TIMEOUT, change).await?;
+        Ok(changed.into_inner().unconfirmed)
+    }
+}

@@ -1,0 +1,92 @@
+//! Counts the audience while this origin is the Raft leader, and answers requests about it. [`audience::Tracker`] decides.
+
+use std::time::Duration;
+
+use api::Error;
+use api::audience::{AudienceRequest, Shown};
+use api::live::{Edges, Live};
+use api::problems::Known;
+use audience::limits::COUNT_EVERY_MS;
+use audience::{Change, Tracker};
+use fabric::v1::session_question::Wanted;
+use futures_util::future::join_all;
+use node::admin::ApiReply;
+use node::clock::now_ms;
+use tokio::sync::watch;
+use tokio::time::MissedTickBehavior;
+use tracing::debug;
+
+use super::Operators;
+use super::running::Running;
+use origin_raft::Leadership;
+
+/// While nothing is on air or watched, edges are asked at every fifth count only, for viewers of recordings.
+const IDLE_COUNTS: u64 = 5;
+
+/// The pause before a new leader tries its read barrier again.
+const BARRIER_AGAIN: Duration = Duration::from_millis(200);
+
+impl Operators {
+    /// Runs until the origin ends. A publish within `gap` after a broadcast continues that broadcast.
+    pub async fn count_audience(self, mut lead: watch::Receiver<Leadership>, gap: Duration) {
+        let Ok(running) = self.running() else { return };
+        while lead.wait_for(|it| it.here).await.is_ok() {
+            tokio::select! {
+                biased;
+                // A tracker must not outlive its term: the next leader continues the same rows.
+                _ = lead.wait_for(|it| !it.here) => {}
+                () = running.track_audience(gap) => return,
+            }
+        }
+    }
+}
+
+impl Running {
+    pub(super) async fn audience(&self, request: AudienceRequest) -> Result<ApiReply, Error> {
+        self.catch_up().await;
+        let tables = self.raft.tables();
+        let shown = node::task::spawn_blocking(move || request.answer(&tables, now_ms())).await;
+        let shown = shown.map_err(|error| Error::Unavailable(error.to_string()))?;
+        Ok(match shown? {
+            Shown::Json(value) => ApiReply::new(200, &value),
+            Shown::Csv(text) => ApiReply::csv(text),
+        })
+    }
+
+    /// Runs until it is dropped.
+    async fn track_audience(&self, gap: Duration) {
+        while self.raft.barrier().await.is_err() {
+            tokio::time::sleep(BARRIER_AGAIN).await;
+        }
+        let gap_ms = u64::try_from(gap.as_millis()).unwrap_or(u64::MAX);
+        let mut tracker = Tracker::new(&self.raft.tables(), gap_ms, now_ms());
+        let mut counts = tokio::time::interval(Duration::from_millis(COUNT_EVERY_MS));
+        counts.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        for count in 0_u64.. {
+            counts.tick().await;
+            // This also fails while a second cluster is detected, which may end without a restart.
+            let Ok(published) = self.raft.streams(usize::MAX).await else {
+                continue;
+            };
+            let is_idle = published.is_empty() && !tracker.is_active();
+            let edges = match is_idle && count % IDLE_COUNTS != 0 {
+                true => Edges::default(),
+                false => self.edges(Wanted::Summary(true)).await,
+            };
+            let observation = Live::new(&published, &edges, &Known::default()).observation();
+            let now_ms = now_ms();
+            tracker.observe(observation, now_ms);
+            let changes = tracker.changes(&self.raft.tables(), now_ms);
+            let store = async |Change { write, receipt }| (self.raft.write(write).await, receipt);
+            for (outcome, receipt) in join_all(changes.into_iter().map(store)).await {
+                match outcome {
+                    Ok(true) => tracker.handle_stored(receipt, now_ms),
+                    // An earlier write whose answer was lost has changed the row. The tracker offers it again.
+                    Ok(false) => {}
+                    // A missing majority and a failing disk are reported as problems.
+                    Err(status) => debug!(why = status.message(), "the audience is not stored yet"),
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,163 @@
+//! What `selvage backup` reads: the state of the Raft log, the lists of recordings, and the files of applications.
+
+mod files;
+mod snapshots;
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use api::{Backup, Error, Page};
+use base64::Engine as _;
+use fabric::GRPC_MESSAGE_MAX;
+use fabric::v1::operate_client::OperateClient;
+use fabric::v1::recordings_client::RecordingsClient;
+use fabric::v1::recordings_server::Recordings as _;
+use fabric::v1::{ApiCall, RecordingNames, RecordingNamesQuery, RecordingQuery};
+use futures_util::TryStreamExt as _;
+use model::{StreamKey, VhostName};
+use node::admin::{ApiReply, Content, VERSION};
+use node::task::boxed;
+use serde_json::{Value, json};
+use tracing::info;
+
+use self::snapshots::Snapshots;
+use super::running::Running;
+
+/// Bytes of the state or of a file in one response.
+const PART_BYTES: usize = 4 << 20;
+
+/// How long another origin may take for a part, or for the names of its recordings. An edge waits for 20 s.
+const ORIGIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// What an origin has for backups.
+pub struct Backups {
+    /// The folder of the files that deployed applications write.
+    apps: PathBuf,
+    snapshots: Snapshots,
+}
+
+/// A part of the state or of a file.
+#[derive(Clone)]
+struct Part {
+    data: Vec<u8>,
+    is_last: bool,
+}
+
+impl Backups {
+    pub fn new(apps: PathBuf) -> Self {
+        let snapshots = Snapshots::default();
+        Self { apps, snapshots }
+    }
+}
+
+impl Part {
+    fn show(&self) -> Value {
+        let data = base64::engine::general_purpose::STANDARD.encode(&self.data);
+        json!({"data": data, "last": self.is_last})
+    }
+}
+
+impl Running {
+    pub(super) async fn backup(&self, request: Backup) -> Result<ApiReply, Error> {
+        if let Some(origin) = request.origin().filter(|it| *it != self.raft.name()) {
+            return self.ask_origin(origin, request.target()).await;
+        }
+        let apps = self.backups.apps.clone();
+        let answer = match request {
+            Backup::Begin => self.take_snapshot().await?,
+            Backup::State { id, part, .. } => self.backups.snapshots.part(&id, part).await?.show(),
+            Backup::Streams(page) => self.stored_streams(&page).await?,
+            Backup::Segments { stream, open, page } => {
+                let query = RecordingQuery {
+                    follows: open,
+                    ..RecordingQuery::default()
+                };
+                let (lists, silent) = self.lists_for(&stream, query).await?;
+                api::backup::segments(&lists, &silent, &page)
+            }
+            Backup::Files { page, .. } => api::backup::files(files::list(apps).await?, &page),
+            Backup::File { path, part, .. } => files::read(apps, path, part).await?.show(),
+        };
+        Ok(ApiReply::new(200, &answer))
+    }
+
+    /// The snapshot has every change that was acknowledged before the request.
+    async fn take_snapshot(&self) -> Result<Value, Error> {
+        self.raft.barrier().await?;
+        let (state, status) = (self.raft.state().await?, self.raft.status(false).await?);
+        let entry = state.index().0;
+        let id = self.backups.snapshots.keep(state)?;
+        info!(entry, "a backup reads the state of the Raft log");
+        let origins: Vec<_> = status.members.into_iter().map(|it| it.name).collect();
+        Ok(json!({
+            "origin": self.raft.name(),
+            "id": id,
+            "entry": entry,
+            "version": VERSION,
+            "origins": origins,
+        }))
+    }
+
+    /// The streams of the catalog and of all stores, and the live ones: their first segment may not be stored yet.
+    async fn stored_streams(&self, page: &Page) -> Result<Value, Error> {
+        self.raft.barrier().await?;
+        let others = self.others(ORIGIN_TIMEOUT, |channel| {
+            boxed(async move {
+                let mut origin =
+                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                let names = origin.names(RecordingNamesQuery {}).await?;
+                names.into_inner().try_collect::<Vec<_>>().await
+            })
+        });
+        let own = async {
+            let query = tonic::Request::new(RecordingNamesQuery {});
+            let names = self.recordings.names(query).await?;
+            names.into_inner().try_collect().await
+        };
+        let (own, others) = tokio::join!(own, others);
+        let (mut names, mut silent): (Vec<RecordingNames>, _) = (own?, Vec::new());
+        for (origin, answer) in others {
+            match answer {
+                Ok(more) => names.extend(more),
+                Err(_) => silent.push(origin),
+            }
+        }
+        let stored = names.into_iter().flat_map(|it| it.keys);
+        let stored = stored.filter_map(|key| StreamKey::try_from(key).ok());
+        let live = self.raft.streams(usize::MAX).await?.into_iter();
+        let all = stored.chain(live.map(|(key, _)| key));
+        let all: BTreeSet<_> = all
+            .filter(|key| key.at.vhost == VhostName::default_vhost())
+            .map(|key| key.canonical())
+            .collect();
+        Ok(api::backup::streams(&all, &silent, page))
+    }
+
+    /// Passes on a request that only this other origin can answer. An edge chooses an origin for each request.
+    async fn ask_origin(&self, origin: &str, target: String) -> Result<ApiReply, Error> {
+        let mut others = self.raft.others().await.into_iter();
+        let found = others.find(|(name, _)| name == origin);
+        let (_, channel) =
+            found.ok_or_else(|| Error::NotFound("there is no such origin".into()))?;
+        let call = ApiCall {
+            method: "GET".to_owned(),
+            target,
+            may_export: true,
+            ..ApiCall::default()
+        };
+        let asked = async {
+            let mut client =
+                OperateClient::new(channel?).max_decoding_message_size(api::MESSAGE_MAX);
+            client.call(call).await.ok()
+        };
+        let reply = tokio::time::timeout(ORIGIN_TIMEOUT, asked).await;
+        let silent = || Error::Unavailable(format!("{origin} does not answer"));
+        let reply = reply.ok().flatten().ok_or_else(silent)?.into_inner();
+        Ok(ApiReply {
+            status: reply.status.try_into().unwrap_or(500),
+            body: reply.body,
+            content: Content::Json,
+        })
+    }
+}

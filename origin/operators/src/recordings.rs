@@ -1,0 +1,226 @@
+//! What operators do with recordings at an origin.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api::Error;
+use api::recordings::{incomplete, nothing};
+use api::sessions::Reports;
+use fabric::GRPC_MESSAGE_MAX;
+use fabric::v1::recordings_client::RecordingsClient;
+use fabric::v1::recordings_server::Recordings as _;
+use fabric::v1::{
+    RecordingList, RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery,
+    RecordingSummary,
+};
+use futures_util::TryStreamExt as _;
+use model::StreamKey;
+use node::task::boxed;
+use problems::Code;
+use serde_json::{Value, json};
+use tonic::Request;
+
+use super::running::{CHANGE_TIMEOUT, Running, decided};
+
+/// An origin waits 1.5 s for its object store.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long an origin may take to name its recordings: an object store lists a thousand segments at a time.
+const NAMES_TIMEOUT: Duration = Duration::from_secs(15);
+
+impl Running {
+    /// The catalog is incomplete for a moment in a new cluster, and until a new store has been read. Then this fails, unless `scan`.
+    pub(super) async fn summaries(&self, scan: bool) -> Result<Vec<RecordingSummary>, Error> {
+        match self.recordings.summarize().await {
+            Ok(all) => Ok(all.into_iter().flat_map(|it| it.recordings).collect()),
+            Err(_) if scan => self.scan().await,
+            Err(status) => Err(Error::Unavailable(status.message().to_owned())),
+        }
+    }
+
+    /// Asks every origin about every recording.
+    async fn scan(&self) -> Result<Vec<RecordingSummary>, Error> {
+        let others = self.others(NAMES_TIMEOUT, |channel| {
+            boxed(async move {
+                let mut origin =
+                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                origin
+                    .names(RecordingNamesQuery {})
+                    .await?
+                    .into_inner()
+                    .try_collect()
+                    .await
+            })
+        });
+        let own = async {
+            let names = self.recordings.names(Request::new(RecordingNamesQuery {}));
+            names.await?.into_inner().try_collect::<Vec<_>>().await
+        };
+        let (own, others) = tokio::join!(own, others);
+        let mut keys = BTreeSet::new();
+        for names in others.into_iter().map(|(_, names)| names).chain([own]) {
+            let names = names
+                .map_err(|_| incomplete())?
+                .into_iter()
+                .flat_map(|it| it.keys);
+            keys.extend(names.filter_map(|key| StreamKey::try_from(key).ok()));
+        }
+        let mut all = Vec::new();
+        for key in keys {
+            let (lists, _) = self.lists(&key, 0).await?;
+            let (timeline, is_recorded) = (
+                api::recordings::join(&lists),
+                lists.iter().any(|it| it.recording),
+            );
+            all.extend(api::recordings::summarize(
+                key.path(),
+                &timeline,
+                is_recorded,
+            ));
+        }
+        Ok(all)
+    }
+
+    /// A recording with its sessions. The catalog has only the newest ones, so they are made of the segments.
+    pub(super) async fn recording(&self, key: &StreamKey) -> Result<Value, Error> {
+        let (lists, silent) = self.lists(key, 0).await?;
+        let is_recorded = lists.iter().any(|list| list.recording);
+        let timeline = api::recordings::join(&lists);
+        let grouping = Reports::of(&lists).grouping;
+        let mut shown = api::recordings::sessions(key.path(), &timeline, &grouping, is_recorded)
+            .ok_or_else(|| match silent.first() {
+                Some(origin) => {
+                    Error::Unavailable(format!("{origin} does not answer, and may have it"))
+                }
+                None => nothing(),
+            })?;
+        shown["silent"] = silent.into();
+        Ok(shown)
+    }
+
+    /// Records a stream from now on, or no longer. The answer says whether it is published, and recorded now.
+    pub(super) async fn record(&self, key: &StreamKey, record: bool) -> Result<Value, Error> {
+        if key.path().ends_with('*') {
+            return Err(Error::Refused(
+                "a command names one stream; for a pattern, use record.streams".to_owned(),
+            ));
+        }
+        let wire = Some(key.into());
+        // The newest command counts, and the one before may come from a clock that is ahead.
+        let known = self
+            .recordings
+            .order(Request::new(RecordingOrders::default()));
+        let known = decided(CHANGE_TIMEOUT, known).await?.into_inner().orders;
+        let before = known.iter().find(|it| it.key == wire);
+        let at_ms = node::clock::now_ms().max(before.map_or(0, |it| it.at_ms + 1));
+        let orders = RecordingOrders {
+            orders: vec![RecordingOrder {
+                key: wire,
+                record,
+                at_ms,
+            }],
+        };
+        decided(
+            CHANGE_TIMEOUT,
+            self.recordings.order(Request::new(orders.clone())),
+        )
+        .await?;
+        // They would learn it from the log a moment later, but the answer must show what they do.
+        self.others(LIST_TIMEOUT, |channel| {
+            let orders = orders.clone();
+            boxed(async move { RecordingsClient::new(channel).order(orders).await })
+        })
+        .await;
+        if let Some(why) = self.why_unrecordable(key).await.filter(|_| record) {
+            return Err(Error::Refused(format!(
+                "the command is stored, but nothing is recorded yet. {why}"
+            )));
+        }
+        let (lists, _) = self.lists(key, u64::MAX).await?;
+        Ok(json!({
+            "live": lists.iter().any(|list| list.published),
+            "recording": lists.iter().any(|list| list.recording),
+        }))
+    }
+
+    /// The cause of a problem that keeps a live stream from being recorded.
+    async fn why_unrecordable(&self, key: &StreamKey) -> Option<String> {
+        let (streams, path) = (self.raft.streams(usize::MAX).await.ok()?, key.path());
+        let (_, state) = streams.into_iter().find(|(it, _)| it.is_called(&path))?;
+        let origin = state.origin?;
+        let of_disk = [Code::DiskFull, Code::DiskUnwritable, Code::DiskStalled].map(Code::name);
+        let mut all = self.known().await.problems;
+        all.retain(|it| of_disk.contains(&it.code.as_str()));
+        let found = all.iter().find(|it| it.node == origin.as_str())?;
+        // The stream moves to an origin that can record it, unless the disk only hangs.
+        let mut members = self.raft.addresses().members().into_iter();
+        let moves = found.code != Code::DiskStalled.name()
+            && members.any(|(_, name, _)| all.iter().all(|it| it.node != name));
+        (!moves).then(|| found.cause.clone())
+    }
+
+    /// Returns how many segments it had.
+    pub(super) async fn delete_recording(&self, key: &StreamKey) -> Result<u64, Error> {
+        // Without the catalog, only the segments of this origin would go.
+        self.raft
+            .tables()
+            .enabled()
+            .ok_or_else(origin_raft::not_enabled)?;
+        let query = RecordingQuery {
+            key: Some(key.into()),
+            ..RecordingQuery::default()
+        };
+        let deleted = decided(
+            2 * CHANGE_TIMEOUT,
+            self.recordings.delete(Request::new(query)),
+        );
+        match deleted.await?.into_inner().pieces {
+            0 => Err(nothing()),
+            pieces => Ok(pieces),
+        }
+    }
+
+    /// What all origins have of a recording from this wall time on, and the origins that do not answer.
+    pub(super) async fn lists(
+        &self,
+        key: &StreamKey,
+        since_ms: u64,
+    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
+        let query = RecordingQuery {
+            since_ms,
+            ..RecordingQuery::default()
+        };
+        self.lists_for(key, query).await
+    }
+
+    /// Like [`Self::lists`], with other fields of the query.
+    pub(super) async fn lists_for(
+        &self,
+        key: &StreamKey,
+        mut query: RecordingQuery,
+    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
+        (query.key, query.packed) = (Some(key.into()), true);
+        let others = self.others(LIST_TIMEOUT, |channel| {
+            let query = query.clone();
+            boxed(async move {
+                let mut origin =
+                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                let (mut messages, mut lists) =
+                    (origin.list(query).await?.into_inner(), Vec::new());
+                while let Some(list) = messages.message().await? {
+                    lists.push(list);
+                }
+                Ok(lists)
+            })
+        });
+        let (own, others) = tokio::join!(self.recordings.lists(key, &query), others);
+        let (mut lists, mut silent) = (own?, Vec::new());
+        for (origin, answer) in others {
+            match answer {
+                Ok(more) => lists.extend(more),
+                Err(_) => silent.push(origin),
+            }
+        }
+        Ok((lists, silent))
+    }
+}

@@ -1,0 +1,252 @@
+//! What operators do with single sessions of a recording.
+
+use std::time::Duration;
+
+use api::Error;
+use api::recordings::{incomplete, nothing};
+use api::sessions::{Reports, SessionRequest, show, show_ticket};
+use fabric::v1::RecordingQuery;
+use fabric::v1::recordings_client::RecordingsClient;
+use model::{LogIndex, StreamKey};
+use node::task::boxed;
+use recording::sessions::{
+    CACHED_FOR, Grouping, Inventory, NoSession, Selector, Session, Tickets, Title,
+};
+use recording::{Piece, Timeline, packed};
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use tracing::info;
+
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
+use origin_raft::not_enabled;
+use origin_recorder::catalog::{self, Row};
+
+/// How long other origins may take to follow a change, and how often they are asked.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(3);
+const FOLLOW_AGAIN: Duration = Duration::from_millis(50);
+
+/// How long an edge may have waited for a slow origin before it began to cache the answers of the others.
+const ANSWERS_IN_FLIGHT: Duration = Duration::from_millis(300);
+
+/// A recording, as the origins that answer have it.
+struct Listed {
+    timeline: Timeline,
+    grouping: Grouping,
+    /// Also the deleted segments.
+    pieces: Vec<Piece>,
+    is_live: bool,
+    is_recorded: bool,
+    is_file: bool,
+    /// All origins and the object store have answered.
+    is_all: bool,
+    /// A store that has not answered may have segments that the catalog lists.
+    is_short: bool,
+}
+
+impl Listed {
+    fn select(&self, selector: Selector) -> Result<Session<'_>, Error> {
+        match self.grouping.select(&self.timeline, selector) {
+            Err(NoSession::Unknown) if self.is_short => Err(incomplete()),
+            session => Ok(session?),
+        }
+    }
+
+    fn check_changeable(&self) -> Result<(), Error> {
+        match self.is_file {
+            true => Err(Error::Refused(
+                "this is a VOD file: only the sessions of recordings can be changed".into(),
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+impl Running {
+    pub(super) async fn session(
+        &self,
+        key: &StreamKey,
+        request: SessionRequest,
+    ) -> Result<Value, Error> {
+        match request {
+            SessionRequest::Get(selector) => self.session_segments(key, selector).await,
+            SessionRequest::Change {
+                selector,
+                title,
+                is_hidden,
+            } => boxed(self.relabel(key, selector, title, is_hidden)).await,
+            SessionRequest::Delete(selector) => boxed(self.delete_session(key, selector)).await,
+            SessionRequest::Stop => boxed(self.stop_session(key)).await,
+            SessionRequest::Ticket => boxed(self.issue_ticket(key)).await,
+        }
+    }
+
+    async fn session_segments(&self, key: &StreamKey, selector: Selector) -> Result<Value, Error> {
+        let listed = self.listed(key, 0).await?;
+        if listed.is_short {
+            return Err(incomplete());
+        }
+        let session = listed.select(selector)?;
+        let is_recorded = listed.is_recorded && session.is_last;
+        let mut segments = api::recordings::segments(&session.timeline(), is_recorded)?;
+        let mut shown = show(&session);
+        shown["segments"] = segments["segments"].take();
+        shown["recording"] = is_recorded.into();
+        Ok(shown)
+    }
+
+    async fn relabel(
+        &self,
+        key: &StreamKey,
+        selector: Selector,
+        title: Option<Title>,
+        is_hidden: Option<bool>,
+    ) -> Result<Value, Error> {
+        let newest = self.current_row(key).await?.catalog.last;
+        let listed = self.listed(key, 0).await?;
+        listed.check_changeable()?;
+        listed.select(selector)?;
+        let stored = listed.is_all.then_some(Inventory {
+            pieces: &listed.pieces,
+            newest,
+        });
+        let grouping = |marks| Grouping {
+            marks,
+            gap_ms: listed.grouping.gap_ms,
+        };
+        // The change is made of the marks that it replaces, so that a new title cannot undo a concurrent hiding.
+        let relabel = |marks: &mut recording::sessions::Marks| {
+            let grouping = grouping(marks.clone().into());
+            let Ok(session) = grouping.select(&listed.timeline, selector) else {
+                return Ok(());
+            };
+            let may_have_more =
+                !listed.is_all || session.is_last && (listed.is_live || listed.is_recorded);
+            let change =
+                session.relabel(&listed.timeline, title.as_ref(), is_hidden, may_have_more);
+            marks.apply(&change, stored)
+        };
+        let sessions = self.recordings.recorder().sessions();
+        let version = decided(CHANGE_TIMEOUT, sessions.change(key, &relabel)).await?;
+        info!(stream = %key, session = selector.id.0, hidden = is_hidden, "session changed");
+        self.until_edges_know(key, version).await;
+        let now = grouping(self.row(key).await?.catalog.marks);
+        Ok(show(&now.select(&listed.timeline, selector)?))
+    }
+
+    async fn delete_session(&self, key: &StreamKey, selector: Selector) -> Result<Value, Error> {
+        let listed = self.listed(key, u64::MAX).await?;
+        listed.check_changeable()?;
+        let recorder = self.recordings.recorder();
+        let (segments, version) = recorder
+            .repair()
+            .delete_session(recorder.sessions(), key, selector, listed.is_recorded)
+            .await?;
+        self.until_edges_know(key, version).await;
+        Ok(json!({ "segments": segments }))
+    }
+
+    /// Returns when the last segment is written.
+    async fn stop_session(&self, key: &StreamKey) -> Result<Value, Error> {
+        let sessions = self.recordings.recorder().sessions();
+        let row = self.current_row(key).await?;
+        let not_recorded = || Error::Refused(format!("{} is not being recorded", key.path()));
+        let epoch = row.live.ok_or_else(not_recorded)?;
+        // `None` while the origin that carries the stream does not answer.
+        let is_recorded = async || {
+            let (lists, silent) = self.lists(key, u64::MAX).await?;
+            let carrier = self.row(key).await?.carrier;
+            let is_silent = carrier.is_some_and(|it| silent.iter().any(|name| name == it.as_str()));
+            Ok::<_, Error>((!is_silent).then(|| lists.iter().any(|it| it.recording)))
+        };
+        if !sessions.is_stopped(key, epoch) && is_recorded().await? == Some(false) {
+            return Err(not_recorded());
+        }
+        decided(CHANGE_TIMEOUT, sessions.stop(key, epoch)).await?;
+        let until = Instant::now() + FOLLOW_TIMEOUT;
+        while is_recorded().await? != Some(false) && self.row(key).await?.live == Some(epoch) {
+            if Instant::now() >= until {
+                let why = "the stop is stored, but the stream's origin has not confirmed it yet";
+                return Err(Error::Unavailable(why.to_owned()));
+            }
+            tokio::time::sleep(FOLLOW_AGAIN).await;
+        }
+        Ok(json!({ "id": epoch.0 }))
+    }
+
+    /// The log gets only the ticket's hash.
+    async fn issue_ticket(&self, key: &StreamKey) -> Result<Value, Error> {
+        let row = self.current_row(key).await?;
+        if row.catalog.recording.summary().is_none()
+            && self.listed(key, 0).await?.timeline.entries().is_empty()
+        {
+            return Err(nothing());
+        }
+        let ticket = node::admin::new_key().map_err(Error::Unavailable)?;
+        let (hash, now_ms) = (access::issued::hash(&ticket), node::clock::now_ms());
+        let add = |known: Option<Tickets>| {
+            let mut tickets = known.unwrap_or_default();
+            tickets.add(hash, now_ms);
+            Some(tickets)
+        };
+        decided(CHANGE_TIMEOUT, self.raft.update(&key.to_string(), add)).await?;
+        Ok(show_ticket(key, &ticket, now_ms))
+    }
+
+    async fn row(&self, key: &StreamKey) -> Result<Row, Error> {
+        let row = catalog::read(&self.raft, key).await?;
+        Ok(row.ok_or_else(not_enabled)?)
+    }
+
+    /// The row with all changes that were acknowledged.
+    async fn current_row(&self, key: &StreamKey) -> Result<Row, Error> {
+        decided(CHANGE_TIMEOUT, self.raft.barrier()).await?;
+        self.row(key).await
+    }
+
+    async fn listed(&self, key: &StreamKey, since_ms: u64) -> Result<Listed, Error> {
+        let (lists, silent) = self.lists(key, since_ms).await?;
+        let timeline = api::recordings::join(&lists);
+        let mut all = lists.iter();
+        let has_failed = all.any(|it| it.store_is_slow || !it.store_error.is_empty());
+        let is_all = silent.is_empty() && !has_failed;
+        let pieces = lists.iter().filter_map(|it| packed::unpack(&it.packed));
+        Ok(Listed {
+            grouping: Reports::of(&lists).grouping,
+            pieces: pieces.flatten().collect(),
+            is_live: lists.iter().any(|it| it.published),
+            is_recorded: lists.iter().any(|it| it.recording),
+            is_file: lists.iter().any(|it| it.is_file),
+            is_all,
+            is_short: !is_all && api::recordings::is_short(&lists, &timeline),
+            timeline,
+        })
+    }
+
+    /// Waits until the origins that answer have this version of the marks, and until what edges had cached before has expired.
+    /// An origin that stays behind does no harm: edges take the newest marks of several origins.
+    async fn until_edges_know(&self, key: &StreamKey, version: LogIndex) {
+        let query = RecordingQuery {
+            key: Some(key.into()),
+            since_ms: u64::MAX,
+            marks_only: true,
+            ..RecordingQuery::default()
+        };
+        let until = Instant::now() + FOLLOW_TIMEOUT;
+        while Instant::now() < until {
+            let answers = self.others(REPORT_TIMEOUT, |channel| {
+                let query = query.clone();
+                boxed(async move {
+                    let lists = RecordingsClient::new(channel).list(query).await?;
+                    lists.into_inner().message().await
+                })
+            });
+            let answers = answers.await.into_iter();
+            let mut reports = answers.filter_map(|(_, it)| it.ok()??.sessions);
+            if reports.all(|it| it.version >= version.0) {
+                break;
+            }
+            tokio::time::sleep(FOLLOW_AGAIN).await;
+        }
+        tokio::time::sleep(CACHED_FOR + ANSWERS_IN_FLIGHT).await;
+    }
+}

@@ -1,0 +1,340 @@
+//! Recordings in an object store, such as S3, under the same names as in the folder. So origins that upload a piece twice
+//! write the same.
+
+mod index;
+mod listing;
+mod proof;
+mod trash;
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path as FilePath;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use std::{env, io};
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use model::StreamKey;
+use node::failure::Failure;
+use node::http::ClientSettings;
+use node::tls::Trust;
+use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey};
+use object_store::client::{HttpClient, HttpConnector};
+use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
+use object_store::path::{Path, PathPart};
+use object_store::{ClientOptions, Error, ObjectStore as _, ObjectStoreExt as _, RetryConfig};
+use parking_lot::Mutex;
+use recording::Piece;
+
+pub(super) use self::index::may_be_indexed;
+use self::listing::Listing;
+pub use self::listing::Problem;
+pub(super) use self::proof::Logs;
+use super::catalog::stream_named;
+use origin_config::parse_store;
+
+/// A refresh lists segments that began up to this long before the newest known one, in milliseconds.
+pub(super) const LATE_MS: u64 = 60_000;
+
+/// How often a name that the catalog lacks may be looked up in the store.
+const PROBE_EVERY: Duration = Duration::from_secs(10);
+
+/// Small requests for one recording that are under way at a time.
+const REQUESTS: usize = 16;
+
+/// How much of an error is logged. Servers may answer with whole pages.
+const ERROR_MAX: usize = 300;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a piece may take.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a download may take: less than an edge waits, so that it learns that the store is the cause.
+const READ_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How long requests are retried. Uploads are retried for ever.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Recordings below a prefix of a bucket.
+pub struct Bucket {
+    store: AmazonS3,
+    /// The folders above the recordings.
+    prefix: String,
+    /// Tells it from other stores. It has no credentials.
+    address: String,
+    listings: Mutex<HashMap<StreamKey, Arc<Listing>>>,
+    probed: Mutex<Option<Instant>>,
+}
+
+/// How old a list may be.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Age {
+    /// Some seconds. The answer comes within this time; the listing goes on after it.
+    Recent(Duration),
+    /// Everything is listed now.
+    Now,
+}
+
+/// How far a listing of the whole store has come.
+#[derive(Default)]
+pub(super) struct Scan {
+    token: Option<String>,
+    is_over: bool,
+    /// The folders that may have more segments.
+    open: BTreeMap<String, Vec<Piece>>,
+}
+
+/// Connects with the roots and the cryptography of all other connections.
+#[derive(Debug)]
+struct Connector(Arc<Trust>);
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> Result<HttpClient, Error> {
+        let client = node::http::client(ClientSettings {
+            trust: Some(self.0.clone()),
+            timeout: Some(TRANSFER_TIMEOUT),
+            connect_timeout: Some(CONNECT_TIMEOUT),
+            redirects: Some(reqwest::redirect::Policy::default()),
+            uses_proxy: true,
+            keeps_connections: true,
+        });
+        client.map(HttpClient::new).map_err(invalid)
+    }
+}
+
+fn invalid(source: impl Into<Failure>) -> Error {
+    Error::Generic {
+        store: "S3",
+        source: source.into(),
+    }
+}
+
+impl Bucket {
+    /// A bucket at this address, with the credentials and settings of the environment (`AWS_…`).
+    pub fn open(address: &str) -> Result<Self, Error> {
+        // It was validated.
+        let (bucket, prefix) = parse_store(address).unwrap_or_default();
+        let trust = match env::var_os("AWS_CA_BUNDLE").filter(|path| !path.is_empty()) {
+            Some(path) => Trust::from_file(FilePath::new(&path)),
+            None => Trust::public(),
+        };
+        let builder = AmazonS3Builder::from_env();
+        let endpoint = builder.get_config_value(&AmazonS3ConfigKey::Endpoint);
+        let endpoint = crc32c::crc32c(endpoint.unwrap_or_default().as_bytes());
+        let store = builder
+            .with_bucket_name(bucket)
+            .with_http_connector(Connector(trust.map_err(invalid)?))
+            .with_retry(RetryConfig {
+                retry_timeout: RETRY_TIMEOUT,
+                ..RetryConfig::default()
+            })
+            .build()?;
+        Ok(Self {
+            store,
+            prefix: prefix.trim_matches('/').to_owned(),
+            address: format!("{address} {endpoint:x}"),
+            listings: Mutex::default(),
+            probed: Mutex::default(),
+        })
+    }
+
+    /// The client of the store, for backups.
+    pub fn into_store(self) -> AmazonS3 {
+        self.store
+    }
+
+    /// The folder of a stream, or of a path below all streams.
+    fn folder(&self, path: &str) -> Path {
+        let parts = self.prefix.split('/').chain(path.split('/'));
+        let parts = parts.filter(|part| !part.is_empty());
+        // Names of streams are valid as they are. Others would be escaped.
+        let part = |part| PathPart::parse(part).unwrap_or_else(|_| PathPart::from(part));
+        parts.map(part).collect()
+    }
+
+    fn path(&self, key: &StreamKey, piece: &Piece) -> Path {
+        self.folder(&key.to_string()).join(piece.to_string())
+    }
+
+    pub(super) fn address(&self) -> &str {
+        &self.address
+    }
+
+    /// Whether a name that the catalog lacks may be looked up now. People may copy recordings into the store.
+    pub fn may_probe(&self) -> bool {
+        let mut probed = self.probed.lock();
+        let may = probed.is_none_or(|at| at.elapsed() >= PROBE_EVERY);
+        if may {
+            *probed = Some(Instant::now());
+        }
+        may
+    }
+
+    /// The oldest segments of a stream, and whether there may be more.
+    async fn first_page(&self, key: &StreamKey) -> io::Result<(Vec<Piece>, bool)> {
+        let folder = self.folder(&key.to_string());
+        let (objects, token) = self.page(&folder, PaginatedListOptions::default()).await?;
+        Ok((pieces(&objects), token.is_some()))
+    }
+
+    async fn list_since(&self, key: &StreamKey, since_ms: u64) -> io::Result<Vec<Piece>> {
+        let folder = self.folder(&key.to_string());
+        // Names sort by time.
+        let offset = (since_ms > 0).then(|| format!("{folder}/{since_ms:013}"));
+        Ok(pieces(&self.objects(&folder, offset).await?))
+    }
+
+    /// The objects in a folder after `offset`.
+    async fn objects(&self, folder: &Path, offset: Option<String>) -> io::Result<Vec<Path>> {
+        let mut all = Vec::new();
+        let mut options = PaginatedListOptions {
+            offset,
+            ..PaginatedListOptions::default()
+        };
+        loop {
+            let (objects, page_token) = self.page(folder, options).await?;
+            all.extend(objects);
+            if page_token.is_none() {
+                return Ok(all);
+            }
+            options = PaginatedListOptions {
+                page_token,
+                ..PaginatedListOptions::default()
+            };
+        }
+    }
+
+    async fn page(
+        &self,
+        folder: &Path,
+        mut options: PaginatedListOptions,
+    ) -> io::Result<(Vec<Path>, Option<String>)> {
+        // Streams below this one are not part of it.
+        options.delimiter = Some("/".into());
+        let prefix = format!("{folder}/");
+        let page = self.store.list_paginated(Some(&prefix), options).await;
+        let page = page.map_err(plain)?;
+        let objects = page.result.objects.into_iter();
+        Ok((
+            objects.map(|object| object.location).collect(),
+            page.page_token,
+        ))
+    }
+
+    /// Lists the next page of the whole store. Returns the recordings that are complete with it; `None` after the last.
+    pub(super) async fn scan(
+        &self,
+        scan: &mut Scan,
+    ) -> io::Result<Option<Vec<(StreamKey, Vec<Piece>)>>> {
+        if scan.is_over {
+            return Ok(None);
+        }
+        let root = self.folder("").to_string();
+        let root = if root.is_empty() {
+            root
+        } else {
+            format!("{root}/")
+        };
+        let options = PaginatedListOptions {
+            page_token: scan.token.clone(),
+            ..PaginatedListOptions::default()
+        };
+        let prefix = Some(root.as_str()).filter(|root| !root.is_empty());
+        let page = self.store.list_paginated(prefix, options).await;
+        let page = page.map_err(plain)?;
+        let mut last = "";
+        for object in &page.result.objects {
+            last = object
+                .location
+                .as_ref()
+                .strip_prefix(&root)
+                .unwrap_or_default();
+            if let Some((folder, name)) = last.rsplit_once('/')
+                && let Ok(piece) = name.parse()
+            {
+                scan.open
+                    .entry(format!("{folder}/"))
+                    .or_default()
+                    .push(piece);
+            }
+        }
+        scan.is_over = page.page_token.is_none();
+        scan.token = page.page_token;
+        let has_more =
+            |folder: &str| !scan.is_over && (last.is_empty() || last.starts_with(folder));
+        let complete = scan.open.extract_if(.., |folder, _| !has_more(folder));
+        let named = |(folder, mut pieces): (String, Vec<Piece>)| {
+            pieces.sort();
+            Some((stream_named(folder.trim_end_matches('/'))?, pieces))
+        };
+        Ok(Some(complete.filter_map(named).collect()))
+    }
+
+    /// The streams that have a recording. Reads the names of all segments.
+    pub async fn streams(&self) -> io::Result<Vec<StreamKey>> {
+        let (mut scan, mut streams) = (Scan::default(), Vec::new());
+        while let Some(found) = self.scan(&mut scan).await? {
+            streams.extend(found.into_iter().map(|(key, _)| key));
+        }
+        Ok(streams)
+    }
+
+    /// Uploads a segment.
+    pub(super) async fn put(&self, key: &StreamKey, piece: Piece, file: Bytes) -> io::Result<()> {
+        let path = self.path(key, &piece);
+        self.store.put(&path, file.into()).await.map_err(plain)?;
+        self.note_uploaded(key, piece);
+        Ok(())
+    }
+
+    /// The file of a segment.
+    pub async fn read(&self, key: &StreamKey, piece: &Piece) -> io::Result<Bytes> {
+        let path = self.path(key, piece);
+        let read = tokio::time::timeout(READ_TIMEOUT, self.get(&path)).await;
+        read.unwrap_or_else(|_| Err(io::Error::other(Problem::Slow.to_string())))
+    }
+
+    async fn get(&self, path: &Path) -> io::Result<Bytes> {
+        let object = self.store.get(path).await.map_err(plain)?;
+        object.bytes().await.map_err(plain)
+    }
+
+    /// Removes segments of a stream, and the index that has their names.
+    pub async fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<()> {
+        if pieces.is_empty() {
+            return Ok(());
+        }
+        let mut paths = self.index_objects(key).await?;
+        paths.extend(pieces.iter().map(|piece| self.path(key, piece)));
+        let removed = self.delete(paths).await;
+        // What is left is listed again.
+        self.listings.lock().remove(key);
+        removed
+    }
+
+    async fn delete(&self, paths: Vec<Path>) -> io::Result<()> {
+        let removed = self
+            .store
+            .delete_stream(stream::iter(paths).map(Ok).boxed());
+        let removed = removed.try_for_each(|_| async { Ok(()) });
+        removed.await.map_err(plain)
+    }
+}
+
+fn pieces(objects: &[Path]) -> Vec<Piece> {
+    let names = objects.iter().filter_map(Path::filename);
+    let mut pieces: Vec<Piece> = names.filter_map(|name| name.parse().ok()).collect();
+    pieces.sort();
+    pieces
+}
+
+/// An error of the object store, in one line.
+pub(super) fn plain(error: Error) -> io::Error {
+    if matches!(error, Error::NotFound { .. }) {
+        return io::ErrorKind::NotFound.into();
+    }
+    let text = error.to_string();
+    let line = text.split_whitespace().collect::<Vec<_>>().join(" ");
+    io::Error::other(line.chars().take(ERROR_MAX).collect::<String>())
+}

@@ -1,0 +1,527 @@
+//! The recordings of an origin as files: `live/_definst_/a/` has the pieces of the stream `live/a`.
+//!
+//! A file has the name of a piece only when it is whole. What a crash leaves behind has another name, or not the length
+//! that its name says. The folder `.selvage` has the [manifests], the [markers] and the [trash].
+
+mod manifests;
+mod markers;
+mod trash;
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, IoSlice, Write as _};
+use std::ops::RangeInclusive;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::{Duration, Instant, UNIX_EPOCH};
+
+use bytes::Bytes;
+use model::{StreamKey, VhostName};
+use parking_lot::Mutex;
+use recording::Piece;
+use recording::limits::PIECE_BYTES_MAX;
+use recording::manifest::Change;
+
+use self::manifests::{Manifests, stamp};
+use self::markers::Marker;
+use origin_config::Record;
+
+/// The folder of all recordings. Clones are the same.
+#[derive(Clone, Debug)]
+pub struct Folder(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    root: PathBuf,
+    settings: Record,
+    pace: Pace,
+    /// The name of the Raft log; 0 while it is not known.
+    log: AtomicU64,
+    manifests: Manifests,
+    marker: Mutex<Marker>,
+}
+
+/// A segment was verified, and an origin of this cluster knows it as part of the recording.
+#[derive(Clone, Copy, Debug)]
+pub struct Vouched {
+    pub checksum: u32,
+    /// When its first copy was stored, unless that is now: milliseconds since 1970.
+    pub(crate) stored_ms: Option<u64>,
+}
+
+/// The streams that have files in the folder.
+pub struct Found {
+    pub streams: BTreeSet<StreamKey>,
+    /// A folder that was left out, and why.
+    pub(crate) unreadable: Option<String>,
+}
+
+/// The folder for everything but segments.
+const OWN: &str = ".selvage";
+
+/// Every ext4 disk has this folder, which only root can read.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// Files that are removed at a time. New segments of the stream wait meanwhile.
+const REMOVALS: usize = 256;
+
+/// How much the disk takes in [`TURN`], bytes. The log of the origins may be on the same disk, and waits behind what is
+/// being written. So a slow disk gets pieces in small parts.
+#[derive(Debug)]
+struct Pace(AtomicUsize);
+
+/// How long others wait for the disk while a piece is written, about.
+const TURN: Duration = Duration::from_millis(100);
+
+/// The least and the greatest part of a piece that is written at a time. Each costs a change of the file system's journal.
+const PARTS: RangeInclusive<usize> = 64 << 10..=PIECE_BYTES_MAX;
+
+impl Pace {
+    fn part(&self) -> usize {
+        self.0.load(Ordering::Relaxed)
+    }
+
+    /// The disk took `bytes` in `time`.
+    fn note(&self, bytes: usize, time: Duration) {
+        let in_turn = bytes as u128 * TURN.as_micros() / time.as_micros().max(1);
+        let in_turn = usize::try_from(in_turn).unwrap_or(usize::MAX);
+        // Small parts say little about a fast disk, so it is found again step by step.
+        let part = in_turn.min(2 * self.part());
+        let part = part.clamp(*PARTS.start(), *PARTS.end());
+        self.0.store(part, Ordering::Relaxed);
+    }
+}
+
+/// What the name of a file that is being written ends with.
+const UNFINISHED: &str = ".part";
+
+/// How often a piece is written whose folder is removed meanwhile, because it was empty.
+const ATTEMPTS: usize = 4;
+
+/// Folders below one another. A stream's path has 511 bytes, at most.
+const DEPTH_MAX: usize = 256;
+
+impl Folder {
+    /// The folder at this path, which is created with the first recording.
+    pub fn new(root: PathBuf, settings: Record) -> Self {
+        Self(Arc::new(Shared {
+            root,
+            settings,
+            pace: Pace(AtomicUsize::new(*PARTS.end())),
+            log: AtomicU64::new(0),
+            manifests: Manifests::default(),
+            marker: Mutex::default(),
+        }))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0.root
+    }
+
+    /// The name of the Raft log; 0 while it is not known.
+    pub fn log(&self) -> u64 {
+        self.0.log.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether the name is new.
+    pub(crate) fn set_log(&self, name: u64) -> bool {
+        self.0.log.swap(name, Ordering::Relaxed) != name
+    }
+
+    /// Works with the files without holding up the runtime.
+    pub async fn in_thread<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let folder = self.clone();
+        let done = node::task::spawn_blocking(move || act(&folder)).await;
+        done.map_err(io::Error::other)?
+    }
+
+    fn of(&self, key: &StreamKey) -> PathBuf {
+        // Names have no `..`.
+        self.path().join(key.to_string())
+    }
+
+    fn file(&self, key: &StreamKey, piece: &Piece) -> PathBuf {
+        self.of(key).join(piece.to_string())
+    }
+
+    fn own(&self, name: &str) -> PathBuf {
+        self.path().join(OWN).join(name)
+    }
+
+    /// Stores a piece, in the place of any file of its name. Unless it is `vouched` for, the repair decides whether to claim it.
+    pub fn put(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+        data: &[Bytes],
+        vouched: Option<Vouched>,
+    ) -> io::Result<()> {
+        if key.at.app.as_str() == OWN {
+            return Err(io::Error::other(format!(
+                "{OWN} is no name for an application that records"
+            )));
+        }
+        let (folder, path) = (self.of(key), self.file(key, piece));
+        // Two origins may send the same piece at the same time.
+        let unfinished = folder.join(format!("{piece}.{:x}{UNFINISHED}", node::random::nonzero()));
+        let finish = |file: File| {
+            if let Some(stored_ms) = vouched.and_then(|it| it.stored_ms) {
+                // The age of a segment does not begin again with each copy.
+                let _ = file.set_modified(UNIX_EPOCH + Duration::from_millis(stored_ms));
+            }
+            let _held = self.hold(key);
+            fs::rename(&unfinished, &path)?;
+            if let (Some(Vouched { checksum, .. }), Ok(about)) = (vouched, file.metadata()) {
+                let stamp = stamp(&about);
+                // Without this line, the next sweep claims and verifies the file.
+                let _ = self.note(key, [(piece, Change::Verified { checksum, stamp })]);
+            }
+            Ok(())
+        };
+        let mut written = Err(io::ErrorKind::NotFound.into());
+        for _ in 0..ATTEMPTS {
+            fs::create_dir_all(&folder)?;
+            written = self.write(&unfinished, data).and_then(finish);
+            if !matches!(&written, Err(error) if error.kind() == io::ErrorKind::NotFound) {
+                break;
+            }
+        }
+        // A part takes space that may be missing. The sweep reports a marker that cannot be written.
+        let _ = if written.is_ok() {
+            self.mark()
+        } else {
+            fs::remove_file(&unfinished)
+        };
+        written
+    }
+
+    fn write(&self, path: &Path, data: &[Bytes]) -> io::Result<File> {
+        let pace = &self.0.pace;
+        let mut file = File::create(path)?;
+        // Tags alternate with the bytes around them, so most parts are small.
+        let mut slices: Vec<IoSlice<'_>> = data.iter().map(|part| IoSlice::new(part)).collect();
+        let mut left = &mut slices[..];
+        IoSlice::advance_slices(&mut left, 0);
+        let (mut unsynced, mut since) = (0, Instant::now());
+        while !left.is_empty() {
+            let mut len = 0;
+            let most = pace.part() - unsynced.min(pace.part());
+            let count = left.iter().take_while(|slice| {
+                len += slice.len();
+                len <= most
+            });
+            let count = count.count().max(1);
+            match file.write_vectored(&left[..count]) {
+                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+                Ok(written) => {
+                    IoSlice::advance_slices(&mut left, written);
+                    unsynced += written;
+                }
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                Err(error) => return Err(error),
+            }
+            if left.is_empty() || unsynced >= pace.part() / 2 && len > most {
+                // Otherwise the kernel collects what a slow disk does not take, and everyone waits who uses this disk.
+                file.sync_data()?;
+                pace.note(unsynced, since.elapsed());
+                (unsynced, since) = (0, Instant::now());
+            }
+        }
+        Ok(file)
+    }
+
+    /// The pieces of a stream, in no order.
+    pub fn pieces(&self, key: &StreamKey) -> io::Result<Vec<Piece>> {
+        self.list(key, piece)
+    }
+
+    fn list<T>(&self, key: &StreamKey, read: fn(&fs::DirEntry) -> Option<T>) -> io::Result<Vec<T>> {
+        let entries = match fs::read_dir(self.of(key)) {
+            Err(error) if is_absent(&error) => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut all = Vec::new();
+        for entry in entries {
+            all.extend(read(&entry?));
+        }
+        Ok(all)
+    }
+
+    /// How long ago a piece was written.
+    pub fn age(&self, key: &StreamKey, piece: &Piece) -> io::Result<Duration> {
+        let written = fs::metadata(self.file(key, piece))?.modified()?;
+        Ok(written.elapsed().unwrap_or_default())
+    }
+
+    /// Removes pieces of a stream for good, and its folder if nothing is left. Returns how many were there.
+    pub fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<u64> {
+        self.take_out(key, pieces, |_, path| fs::remove_file(path))
+    }
+
+    /// `take` makes the file of a piece disappear. One that fails does not hold up the others.
+    fn take_out(
+        &self,
+        key: &StreamKey,
+        pieces: &[Piece],
+        take: impl Fn(&Piece, &Path) -> io::Result<()>,
+    ) -> io::Result<u64> {
+        let (folder, mut removed, mut result) = (self.of(key), 0, Ok(()));
+        for some in pieces.chunks(REMOVALS) {
+            let (_held, mut gone) = (self.hold(key), Vec::new());
+            for piece in some {
+                let path = self.file(key, piece);
+                match take(piece, &path) {
+                    Ok(()) => removed += 1,
+                    Err(error) if is_absent(&error) && !path.exists() => {}
+                    Err(error) => {
+                        result = Err(io::Error::new(
+                            error.kind(),
+                            format!("{}: {error}", path.display()),
+                        ));
+                        continue;
+                    }
+                }
+                gone.push((piece, Change::Removed));
+            }
+            let mut empty = folder.ancestors().take_while(|it| *it != self.path());
+            if empty.next().is_some_and(|it| fs::remove_dir(it).is_ok()) {
+                self.drop_manifest(key);
+                empty.all(|it| fs::remove_dir(it).is_ok());
+            } else if !gone.is_empty() && folder.exists() {
+                // Without these lines, the repair finds that the files are not needed.
+                let _ = self.note(key, gone);
+            }
+        }
+        result.map(|()| removed)
+    }
+
+    /// All streams with a recording, and its pieces.
+    pub fn all(&self) -> io::Result<Vec<(StreamKey, Vec<Piece>)>> {
+        let mut all = Vec::new();
+        walk(self.path(), |folder, files| {
+            let pieces: Vec<Piece> = files.iter().filter_map(piece).collect();
+            if let Some(key) = self.stream_in(folder).filter(|_| !pieces.is_empty()) {
+                all.push((key, pieces));
+            }
+        })?;
+        all.sort();
+        Ok(all)
+    }
+
+    /// All streams with a recording.
+    pub fn streams(&self) -> io::Result<Found> {
+        let mut streams = BTreeSet::new();
+        let unreadable = walk(self.path(), |folder, files| {
+            if files.iter().any(|file| piece(file).is_some()) {
+                streams.extend(self.stream_in(folder));
+            }
+        })?;
+        Ok(Found {
+            streams,
+            unreadable,
+        })
+    }
+
+    fn stream_in(&self, folder: &Path) -> Option<StreamKey> {
+        let path = folder.strip_prefix(self.path()).ok()?.to_str()?;
+        StreamKey::at_path(VhostName::default_vhost(), path).ok()
+    }
+
+    /// Removes what crashes have left: files that were being written, and were not for so long.
+    pub(crate) fn remove_unfinished(&self, age: Duration) -> io::Result<()> {
+        walk(self.path(), |_, files| {
+            for file in files {
+                let is_unfinished = file.file_name().to_str().is_some_and(|name| {
+                    let name = name.strip_suffix(UNFINISHED);
+                    let name = name.and_then(|name| name.split_inclusive(".flv").next());
+                    name.is_some_and(|name| name.parse::<Piece>().is_ok())
+                });
+                let changed = || file.metadata()?.modified();
+                let is_old = || changed().is_ok_and(|at| at.elapsed().is_ok_and(|it| it >= age));
+                if is_unfinished && is_old() {
+                    let _ = fs::remove_file(file.path());
+                }
+            }
+        })
+        .map(drop)
+    }
+
+    /// Bytes that can be written. The folder need not exist.
+    pub fn free(&self) -> io::Result<u64> {
+        let mut folders = self.path().ancestors();
+        let existing = folders.find(|folder| folder.is_dir());
+        let of = existing.unwrap_or_else(|| Path::new("."));
+        let found = rustix::fs::statvfs(of)?;
+        Ok(found.f_bavail.saturating_mul(found.f_frsize))
+    }
+}
+
+/// Visits every folder below `root` with its files, except [`OWN`]. Only `root` itself must be readable. Returns another folder
+/// that is not, and why.
+fn walk(root: &Path, mut visit: impl FnMut(&Path, &[fs::DirEntry])) -> io::Result<Option<String>> {
+    let (mut folders, mut unreadable) = (vec![(root.to_owned(), 0)], None);
+    while let Some((folder, depth)) = folders.pop() {
+        let entries = match fs::read_dir(&folder).and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        {
+            Ok(entries) => entries,
+            // It was removed meanwhile.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+            Err(error) if depth == 0 => return Err(error),
+            Err(_) if folder.ends_with(LOST_AND_FOUND) => continue,
+            Err(error) => {
+                unreadable = Some(format!("{}: {error}", folder.display()));
+                continue;
+            }
+        };
+        let is_folder = |it: &fs::DirEntry| it.file_type().is_ok_and(|it| it.is_dir());
+        let (below, files): (Vec<_>, Vec<_>) = entries.into_iter().partition(is_folder);
+        let below = below
+            .iter()
+            .filter(|it| depth < DEPTH_MAX && (depth > 0 || it.file_name() != OWN));
+        folders.extend(below.map(|it| (it.path(), depth + 1)));
+        visit(&folder, &files);
+    }
+    Ok(unreadable)
+}
+
+fn is_absent(error: &io::Error) -> bool {
+    matches!(
+        error.kind(),
+        io::ErrorKind::NotFound | io::ErrorKind::NotADirectory
+    )
+}
+
+fn piece(entry: &fs::DirEntry) -> Option<Piece> {
+    entry.file_name().to_str()?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use model::{Epoch, MediaTime, RecordMode};
+
+    use super::*;
+
+    fn key(path: &str) -> StreamKey {
+        StreamKey::at_path(VhostName::default_vhost(), path).unwrap()
+    }
+
+    fn piece(first: u64) -> Piece {
+        Piece {
+            wall_ms: 1_766_000_000_000 + first,
+            epoch: Epoch(1),
+            first,
+            next: first + 1,
+            time: MediaTime(first),
+            duration_ms: 1,
+            discontinuity: 0,
+            bytes: 3_000,
+            mode: RecordMode::Append,
+        }
+    }
+
+    #[test]
+    fn pieces_are_found_under_the_names_of_their_streams() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = Folder::new(temporary.path().join("recordings"), Record::default());
+        assert!(folder.free().unwrap() > 0);
+        assert_eq!(folder.all().unwrap(), []);
+        let data: Vec<Bytes> = (0..3_000).map(|_| Bytes::from_static(b"x")).collect();
+        let names = [
+            "live/a",
+            "live/A",
+            "live/a/b",
+            "live/кино и \"ещё\"",
+            "chat/room/1",
+        ];
+        for name in names {
+            for first in [0, 1] {
+                folder.put(&key(name), &piece(first), &data, None).unwrap();
+            }
+        }
+        let unfinished = folder.of(&key("live/a")).join("film.flv.part");
+        fs::write(&unfinished, "half").unwrap();
+        let mut expected = names.map(key);
+        expected.sort();
+        let all = folder.all().unwrap();
+        assert!(all.iter().map(|(key, _)| key).eq(&expected), "{all:?}");
+        assert!(all.iter().all(|(_, pieces)| pieces.len() == 2));
+        let crashed = folder.of(&key("live/a")).join(format!("{}.part", piece(2)));
+        fs::write(&crashed, "half").unwrap();
+        folder.remove_unfinished(Duration::from_secs(60)).unwrap();
+        assert!(crashed.exists(), "it may still be written");
+        folder.remove_unfinished(Duration::ZERO).unwrap();
+        assert!(!crashed.exists() && unfinished.exists());
+        assert_eq!(
+            fs::read(folder.file(&key("live/a"), &piece(1))).unwrap(),
+            vec![b'x'; 3_000]
+        );
+
+        let both = [piece(0), piece(1), piece(2)];
+        assert_eq!(folder.remove(&key("live/a/b"), &both).unwrap(), 2);
+        assert_eq!(folder.pieces(&key("live/a/b")).unwrap(), []);
+        assert_eq!(folder.pieces(&key("live/a")).unwrap().len(), 2);
+        folder.remove(&key("chat/room/1"), &both).unwrap();
+        assert!(
+            !folder.path().join("chat").exists(),
+            "nothing is left of it"
+        );
+    }
+
+    #[test]
+    fn a_cached_manifest_is_not_read_again_after_its_own_changes() {
+        let (temporary, key) = (tempfile::tempdir().unwrap(), key("live/a"));
+        let folder = Folder::new(temporary.path().to_owned(), Record::default());
+        folder.set_log(1);
+        let put = |checksum: u32| {
+            let vouched = Vouched {
+                checksum,
+                stored_ms: None,
+            };
+            folder
+                .put(&key, &piece(checksum.into()), &[], Some(vouched))
+                .unwrap();
+        };
+        put(1);
+        assert_eq!(folder.checksum(&key, &piece(1)), Some(1));
+        put(2);
+        // Reading this text would find no checksum.
+        let manifest = fs::read_dir(folder.own("manifests")).unwrap().next();
+        let path = manifest.unwrap().unwrap().path();
+        fs::write(&path, vec![b' '; fs::read(&path).unwrap().len()]).unwrap();
+        assert_eq!(folder.checksum(&key, &piece(2)), Some(2));
+    }
+
+    #[test]
+    fn the_trash_keeps_files_until_their_time_is_over_or_their_space_is_needed() {
+        let (temporary, key) = (tempfile::tempdir().unwrap(), key("live/a"));
+        let settings = Record {
+            keep_free: 0,
+            ..Record::default()
+        };
+        let folder = Folder::new(temporary.path().to_owned(), settings);
+        let fill = || {
+            let data = [Bytes::from(vec![0; 3_000])];
+            folder.put(&key, &piece(0), &data, None).unwrap();
+            assert_eq!(folder.discard(&key, &[piece(0)]).unwrap(), 1);
+            assert_eq!(folder.all().unwrap(), []);
+        };
+        let is_empty = || fs::read_dir(folder.own("trash")).unwrap().count() == 0;
+        let now_ms = node::clock::now_ms();
+        fill();
+        folder.empty_trash(now_ms, Some(3_000)).unwrap();
+        assert!(folder.make_room(1) && !is_empty());
+        folder.empty_trash(now_ms, Some(2_999)).unwrap();
+        assert!(is_empty());
+        fill();
+        folder
+            .empty_trash(node::clock::now_ms() + 1_000, None)
+            .unwrap();
+        assert!(is_empty());
+        fill();
+        assert!(!folder.make_room(u64::MAX) && is_empty());
+    }
+}

@@ -1,0 +1,125 @@
+//! Compares the progress of recordings with the clock, and records their events.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use model::{Epoch, StreamKey};
+use node::problems::Problems;
+use parking_lot::Mutex;
+use problems::recording::Progress;
+use problems::{Code, Happening, Inspection, Subject, Tracing};
+use recording::Piece;
+
+/// What the recorder knows of streams that it does not record, or has recorded.
+pub(super) struct Outcomes {
+    problems: Problems,
+    /// Streams that should be recorded and have no subscription, with the code and the cause.
+    unrecorded: Mutex<BTreeMap<StreamKey, (Code, String)>>,
+    /// The publishes with the event `recording.began`, each with the time at which its last segment was stored, and the frame after that segment.
+    begun: Mutex<BTreeMap<(StreamKey, Epoch), (Instant, u64)>>,
+}
+
+/// A publish without a segment for this long has moved to another origin, which records its end.
+const MOVED_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+const TURNED_OFF: &str =
+    "Recording was turned off for this name, by selvage record stop, the console or a script.";
+
+impl Outcomes {
+    pub(super) fn new(problems: Problems) -> Self {
+        Self {
+            problems,
+            unrecorded: Mutex::default(),
+            begun: Mutex::default(),
+        }
+    }
+
+    /// A rule or the publisher wants the stream recorded, but a command says otherwise.
+    pub(super) fn turned_off(&self, key: &StreamKey) {
+        self.unrecorded
+            .lock()
+            .insert(key.clone(), (Code::RecordingOff, TURNED_OFF.to_owned()));
+    }
+
+    /// The recorder cannot subscribe to the stream.
+    pub(super) fn refused(&self, key: &StreamKey, why: &str) {
+        let cause = format!("The recorder cannot read the stream: {why}.");
+        self.unrecorded
+            .lock()
+            .insert(key.clone(), (Code::NotRecorded, cause));
+    }
+
+    /// Forgets why an earlier publish of the stream was not recorded.
+    pub(super) fn reconsider(&self, key: &StreamKey) {
+        self.unrecorded.lock().remove(key);
+    }
+
+    /// A segment is on the disk. The first one of a publish begins its recording. Returns the frame after the previous segment.
+    pub(super) fn stored(&self, key: &StreamKey, piece: &Piece) -> Option<u64> {
+        let (mut begun, epoch) = (self.begun.lock(), piece.epoch);
+        let previous = begun.insert((key.clone(), epoch), (Instant::now(), piece.next));
+        if previous.is_none() {
+            begun.retain(|_, (at, _)| at.elapsed() < MOVED_AFTER);
+            let (stream, epoch) = (key.path(), epoch.0);
+            self.problems.record(
+                &Happening::RecordingBegan { stream, epoch },
+                Tracing::default(),
+            );
+        }
+        previous.map(|(_, next)| next)
+    }
+
+    /// All segments of a publish are written.
+    pub(super) fn ended(&self, key: &StreamKey, epoch: Epoch) {
+        if self.begun.lock().remove(&(key.clone(), epoch)).is_some() {
+            let (stream, epoch) = (key.path(), epoch.0);
+            self.problems.record(
+                &Happening::RecordingEnded { stream, epoch },
+                Tracing::default(),
+            );
+        }
+    }
+
+    /// Reports the streams without a subscription that `is_published` still finds at this origin.
+    pub(super) fn inspect(
+        &self,
+        is_published: impl Fn(&StreamKey) -> bool,
+        inspection: &mut Inspection,
+    ) {
+        self.unrecorded.lock().retain(|key, (code, cause)| {
+            let stays = is_published(key);
+            if stays {
+                inspection.find(*code, Subject::recording(&key.path()), cause);
+            }
+            stays
+        });
+    }
+}
+
+/// What the recorder counts of one stream.
+#[derive(Default)]
+pub(super) struct Counts {
+    /// See [`Progress::handled`].
+    pub(super) handled: u64,
+    /// See [`Progress::failure`].
+    pub(super) failure: Option<String>,
+    watch: problems::recording::Watch,
+}
+
+impl Counts {
+    pub(super) fn inspect(
+        &mut self,
+        key: &StreamKey,
+        reads: u64,
+        waiting: usize,
+        inspection: &mut Inspection,
+    ) {
+        let progress = Progress {
+            reads,
+            handled: self.handled,
+            waiting: waiting as u64,
+            failure: self.failure.as_deref(),
+        };
+        self.watch.inspect(&progress, &|| key.path(), inspection);
+    }
+}

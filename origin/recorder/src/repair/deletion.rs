@@ -1,0 +1,114 @@
+//! Deletes a recording, or replaces it by an import.
+
+use std::time::Duration;
+
+use fabric::v1::inventory_query::Before;
+use model::StreamKey;
+use recording::{ImportRefusal, ImportStep, Piece, Timeline};
+use tonic::Status;
+use tracing::info;
+
+use super::Repair;
+use super::stream::Gathered;
+use crate::Elsewhere;
+use crate::catalog::{self, Row};
+use origin_raft::not_enabled;
+
+/// How long a deletion waits for the stores to list the recording, and then to remove it. The log makes it final.
+const STORES_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Repair {
+    /// Deletes a recording in the catalog, and then in the stores that answer. Returns how many segments it had.
+    pub async fn delete(&self, key: &StreamKey) -> Result<u64, Status> {
+        let setup = &self.0.setup;
+        setup.raft.until_enabled().await?;
+        let before = catalog::read(&setup.raft, key).await?;
+        let before = before.ok_or_else(not_enabled)?;
+        if setup
+            .stores
+            .peers()
+            .iter()
+            .flatten()
+            .any(|it| it.health.is_none())
+        {
+            // It may have returned a moment ago.
+            setup.stores.poll().await;
+        }
+        let gathered =
+            tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
+        let gathered = gathered.ok().and_then(Result::ok);
+        let pieces = || gathered.iter().flat_map(Gathered::pieces);
+        let is_all = gathered.as_ref().is_some_and(Gathered::has_all_folders);
+        if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
+            let why = "the object store does not answer, and may have this recording: try again";
+            return Err(Status::unavailable(why));
+        }
+        setup.raft.barrier().await?;
+        catalog::note_start(&setup.raft).await?;
+        if let (Some(gathered), Some(row)) = (&gathered, catalog::read(&setup.raft, key).await?) {
+            self.claim_uploaded(key, &row.catalog, gathered).await?;
+        }
+        // Only that origin knows where the new recording begins.
+        let open = match catalog::read(&setup.raft, key)
+            .await?
+            .and_then(|row| row.carrier)
+        {
+            Some(carrier) => {
+                Elsewhere::new(setup.raft.clone())
+                    .open_piece(carrier.as_str(), key)
+                    .await?
+            }
+            None => None,
+        };
+        let mut segments = 0;
+        let delete = &mut |row: &mut Row| {
+            let is_listed = row.catalog.recording.summary().is_some();
+            let found = Timeline::of(&row.catalog, pieces()).entries().len() as u64;
+            segments = found.max(is_listed.into());
+            if segments > 0 || !is_all {
+                let open = open.filter(|open| Some(open.epoch) == row.live);
+                let open = open.map_or(0..0, |open| open.first..open.next);
+                row.catalog.adopt(pieces(), false);
+                row.catalog.delete(row.live, open, node::clock::now_ms());
+            }
+        };
+        catalog::update(&setup.raft, key, delete).await?;
+        if segments > 0 {
+            info!(stream = %key, segments, "recording deleted");
+            let (this, key) = (self.clone(), key.clone());
+            let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
+            let _ = tokio::time::timeout(STORES_TIMEOUT, removing).await;
+        }
+        Ok(segments)
+    }
+
+    /// Lists a segment of an import before it is stored. Its date alone would put it before a deletion.
+    pub async fn import(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+        step: ImportStep,
+    ) -> Result<(), Status> {
+        self.change_import(key, |row| row.catalog.import(piece, step, row.live))
+            .await
+    }
+
+    /// The last segment of an import is stored.
+    pub async fn finish_import(&self, key: &StreamKey, last: &Piece) -> Result<(), Status> {
+        self.change_import(key, |row| row.catalog.finish_import(last))
+            .await
+    }
+
+    async fn change_import(
+        &self,
+        key: &StreamKey,
+        change: impl Fn(&mut Row) -> Result<(), ImportRefusal> + Send + Sync,
+    ) -> Result<(), Status> {
+        let (raft, mut result) = (&self.0.setup.raft, Ok(()));
+        raft.until_enabled().await?;
+        raft.barrier().await?;
+        catalog::note_start(raft).await?;
+        catalog::update(raft, key, &mut |row| result = change(row)).await?;
+        result.map_err(|why| Status::failed_precondition(format!("{}: {why}", key.path())))
+    }
+}

@@ -1,0 +1,146 @@
+//! Lists in the catalog what the stores had before it: after an update, a restore, or a change of the object store.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use ledger::tables::Schema;
+use tonic::Status;
+use tracing::{info, warn};
+
+use super::Repair;
+use crate::bucket::{Bucket, Scan};
+use crate::catalog::{self, WRITES};
+
+/// The key of the object store among the names of origins, which have no slash.
+const BUCKET: &str = "/bucket";
+
+/// The same for its claims, which release 0.3.0 does not write.
+const CLAIMS: &str = "/claims";
+
+/// How often it is checked whether the object store must be scanned, and the pause after a failure.
+const SCAN_EVERY: Duration = Duration::from_secs(5);
+
+/// A store whose recordings are all in the catalog.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Scanned(String);
+
+impl Schema for Scanned {
+    const TABLE: &'static str = "scanned-stores";
+
+    fn encode(&self) -> Bytes {
+        self.0.clone().into()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        std::str::from_utf8(bytes)
+            .ok()
+            .map(|text| Self(text.to_owned()))
+    }
+}
+
+impl Repair {
+    /// Whether the catalog has all recordings of the object store.
+    pub async fn knows_bucket(&self) -> bool {
+        match &self.0.setup.bucket {
+            Some(bucket) => self.is_scanned(BUCKET, bucket.address()).await,
+            None => true,
+        }
+    }
+
+    /// Whether it has those of the object store, and of all origins that answer.
+    pub async fn knows_all(&self) -> bool {
+        let setup = &self.0.setup;
+        let peers = setup.stores.peers().unwrap_or_default();
+        let answering = peers.iter().filter(|peer| peer.health.is_some());
+        let mut names: Vec<&str> = answering.map(|peer| peer.name.as_str()).collect();
+        names.push(setup.raft.name());
+        for name in names {
+            if !self.is_scanned(name, "").await {
+                return false;
+            }
+        }
+        self.knows_bucket().await
+    }
+
+    async fn is_scanned(&self, store: &str, address: &str) -> bool {
+        let row = self.0.setup.raft.tables().get::<Scanned>(store).row;
+        row.is_some() && row == self.scanned(address).await.ok()
+    }
+
+    pub(super) async fn mark_scanned(&self, store: &str, address: &str) -> Result<(), Status> {
+        let scanned = self.scanned(address).await?;
+        let raft = &self.0.setup.raft;
+        raft.update(store, |_| Some(scanned.clone())).await
+    }
+
+    /// A log that is restored from a backup has another name, and lacks later recordings.
+    async fn scanned(&self, address: &str) -> Result<Scanned, Status> {
+        let log = self.0.setup.raft.read(ledger::Ledger::name).await?;
+        Ok(Scanned(format!("{:x} {address}", log.0)))
+    }
+
+    /// Scans the object store when that is due and this origin leads.
+    pub(super) async fn scan_bucket(self) {
+        let setup = &self.0.setup;
+        let Some(bucket) = &setup.bucket else {
+            return;
+        };
+        let (mut updates, mut is_failing) = (setup.raft.updates(), false);
+        loop {
+            let may_scan = setup.lead.borrow().here && setup.raft.tables().enabled().is_some();
+            let is_done =
+                self.knows_bucket().await && self.is_scanned(CLAIMS, bucket.address()).await;
+            if may_scan && !is_done {
+                match self.scan(bucket).await {
+                    Ok(recordings) => info!(
+                        recordings,
+                        "the catalog has all recordings of the object store"
+                    ),
+                    Err(why) if !std::mem::replace(&mut is_failing, true) => {
+                        warn!(
+                            why = why.message(),
+                            "cannot list the recordings of the object store yet"
+                        );
+                    }
+                    Err(_) => {}
+                }
+            }
+            let enabled =
+                async { while !matches!(updates.next().await, origin_raft::Update::All) {} };
+            let _ = tokio::time::timeout(SCAN_EVERY, enabled).await;
+        }
+    }
+
+    async fn scan(&self, bucket: &Bucket) -> Result<usize, Status> {
+        let failed = |error: std::io::Error| Status::unavailable(error.to_string());
+        catalog::note_start(&self.0.setup.raft).await?;
+        let log = self.bucket_logs(bucket).await?.own;
+        let (mut scan, mut count) = (Scan::default(), 0);
+        while let Some(found) = bucket.scan(&mut scan).await.map_err(failed)? {
+            for batch in found.chunks(WRITES) {
+                let adopted = batch.iter().map(|(key, pieces)| {
+                    node::task::boxed(async move {
+                        let row = catalog::adopt(&self.0.setup.raft, key, pieces).await?;
+                        let kept = row.catalog.kept(pieces.iter().copied());
+                        bucket.claim(key, log, &kept).await.map_err(failed)?;
+                        if kept.len() < pieces.len() || !row.catalog.replacing(kept).is_empty() {
+                            self.check(key);
+                        }
+                        let indexed = bucket.index(key, &row.catalog.recording, pieces).await;
+                        indexed.map_err(failed)
+                    })
+                });
+                let adopted: Vec<_> = adopted.collect();
+                join_all(adopted)
+                    .await
+                    .into_iter()
+                    .collect::<Result<(), Status>>()?;
+            }
+            count += found.len();
+        }
+        self.mark_scanned(BUCKET, bucket.address()).await?;
+        self.mark_scanned(CLAIMS, bucket.address()).await?;
+        Ok(count)
+    }
+}

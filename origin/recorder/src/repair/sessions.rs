@@ -1,0 +1,97 @@
+//! Deletes one session of a recording.
+
+use std::time::Duration;
+
+use api::Error;
+use api::recordings::incomplete;
+use fabric::v1::inventory_query::Before;
+use model::{LogIndex, StreamKey};
+use recording::sessions::{Grouping, Inventory, NoSession, Selector};
+use recording::{Piece, Timeline};
+use tracing::info;
+
+use super::Repair;
+use crate::Sessions;
+use crate::catalog::{self, Row};
+use origin_raft::not_enabled;
+
+/// How long a deletion waits for the stores to list the recording.
+const LIST_TIMEOUT: Duration = Duration::from_secs(6);
+
+/// How long it waits for them to remove the session. The log makes it final.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Repair {
+    /// Deletes a session in the log, and then in the stores that answer. `is_recorded` says whether the stream is being
+    /// recorded. Returns how many segments the session had, and the version of the marks.
+    pub async fn delete_session(
+        &self,
+        sessions: &Sessions,
+        key: &StreamKey,
+        selector: Selector,
+        is_recorded: bool,
+    ) -> Result<(usize, LogIndex), Error> {
+        let (raft, stores) = (&self.0.setup.raft, &self.0.setup.stores);
+        raft.until_enabled().await?;
+        raft.barrier().await?;
+        let before = catalog::read(raft, key).await?.ok_or_else(not_enabled)?;
+        let peers = stores.peers().unwrap_or_default();
+        if peers.iter().any(|it| it.health.is_none()) {
+            // It may have returned a moment ago.
+            stores.poll().await;
+        }
+        let gathered =
+            tokio::time::timeout(LIST_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
+        let gathered = gathered.map_err(|_| incomplete())??;
+        gathered.uploaded.as_ref().ok_or_else(incomplete)?;
+        let is_all = gathered.has_all_folders();
+        let pieces: Vec<Piece> = gathered.pieces().collect();
+
+        // The row must know what this session has replaced, or that would return.
+        catalog::note_start(raft).await?;
+        let row = self.update_row(key, &before, &gathered).await?;
+        self.claim_uploaded(key, &row.catalog, &gathered).await?;
+        let timeline = Timeline::of(&row.catalog, pieces.iter().copied());
+        let grouping = Grouping {
+            marks: row.catalog.marks.clone(),
+            gap_ms: sessions.gap_ms,
+        };
+        let session = match grouping.select(&timeline, selector) {
+            Err(NoSession::Unknown) if !is_all && is_short(&before, &timeline) => {
+                return Err(incomplete());
+            }
+            session => session?,
+        };
+        if is_recorded && session.is_last {
+            let why = "the session is still being recorded: end it first";
+            return Err(Error::Refused(why.to_owned()));
+        }
+        let change = session.delete(&timeline, &row.catalog.recording, is_all);
+        let stored = is_all.then_some(Inventory {
+            pieces: &pieces,
+            newest: before.catalog.last,
+        });
+        let version = sessions
+            .change(key, &|it| it.apply(&change, stored))
+            .await?;
+        let segments = session.timeline().entries().len();
+        info!(stream = %key, session = session.id().0, segments, "session deleted");
+
+        let is_listed = is_all || !is_short(&before, &timeline);
+        let note = &mut |row: &mut Row| row.catalog.note_deleted(pieces.iter().copied(), is_listed);
+        let noted = catalog::update(raft, key, note).await;
+        // The row may lack segments that were stored since the stores were listed.
+        self.check(key);
+        noted?;
+        let (this, key) = (self.clone(), key.clone());
+        let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
+        let _ = tokio::time::timeout(REMOVE_TIMEOUT, removing).await;
+        Ok((segments, version))
+    }
+}
+
+/// Whether the row lists more than the stores that have answered.
+fn is_short(row: &Row, timeline: &Timeline) -> bool {
+    let listed = row.catalog.recording.summary();
+    listed.is_some_and(|it| it.duration_ms > timeline.duration_ms())
+}

@@ -1,0 +1,207 @@
+//! The folders of the other origins.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use fabric::pieces;
+use fabric::v1::inventory_query::Before;
+use fabric::v1::recordings_client::RecordingsClient;
+use fabric::v1::{
+    Evacuated, Evacuation, InventoryQuery, PieceQuery, RecordingNamesQuery, StoreHealth,
+    StoreHealthQuery,
+};
+use futures_util::future::join_all;
+use model::{NodeId, StreamKey};
+use node::link::Address;
+use node::metrics::Timed;
+use parking_lot::Mutex;
+use recording::repair::Store;
+use recording::{Piece, packed};
+use tonic::Status;
+use tonic::transport::Channel;
+
+use origin_raft::RaftHandle;
+
+/// How long an origin may take to say how it is.
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long it may take to list the segments of a stream.
+const LIST_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a copy may take.
+const COPY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The other members of the cluster. Clones are the same.
+#[derive(Clone)]
+pub(super) struct Stores {
+    raft: RaftHandle,
+    known: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
+}
+
+/// Another member.
+#[derive(Clone)]
+pub(super) struct Peer {
+    pub(super) node: NodeId,
+    pub(super) name: String,
+    /// Its last answer; `None` if it gave none.
+    pub(super) health: Option<StoreHealth>,
+    /// When it answered last, or became known.
+    pub(super) seen: Instant,
+    link: Option<(Address, RecordingsClient<Timed<Channel>>)>,
+}
+
+/// The segments of a stream in the folder of another member.
+#[derive(Default)]
+pub(super) struct Inventory {
+    pub(super) offered: Vec<Piece>,
+    pub(super) damaged: Vec<Piece>,
+}
+
+impl Stores {
+    pub(super) fn new(raft: RaftHandle) -> Self {
+        let known = Arc::default();
+        Self { raft, known }
+    }
+
+    /// The other members. `None` while this origin is not a member itself.
+    pub(super) fn peers(&self) -> Option<Vec<Peer>> {
+        let (own, _) = self.raft.running().ok()?;
+        let mut members = self.raft.addresses().members();
+        members.remove(members.iter().position(|member| member.0 == own)?);
+        let mut known = self.known.lock();
+        known.retain(|node, _| members.iter().any(|member| member.0 == *node));
+        for (node, name, address) in members {
+            let peer = known.entry(node).or_insert_with(|| Peer {
+                node,
+                name,
+                health: None,
+                seen: Instant::now(),
+                link: None,
+            });
+            if peer.link.as_ref().map(|(known, _)| known) != address.as_ref() {
+                peer.link = address.and_then(|address| {
+                    let channel = self.raft.connector().channel(&address).ok()?;
+                    Some((address, RecordingsClient::new(channel)))
+                });
+            }
+        }
+        Some(known.values().cloned().collect())
+    }
+
+    /// Asks all other members how they are, and returns them.
+    pub(super) async fn poll(&self) -> Option<Vec<Peer>> {
+        self.audit(0).await
+    }
+
+    /// The same with the token of an audit. The result has the answers to this call, whatever others ask meanwhile.
+    pub(super) async fn audit(&self, audit: u64) -> Option<Vec<Peer>> {
+        let ask = async |mut peer: Peer| {
+            let asked = async { peer.client()?.health(StoreHealthQuery { audit }).await };
+            let health = within(HEALTH_TIMEOUT, asked).await.ok();
+            // Another origin may have its address by now.
+            let health = health.map(tonic::Response::into_inner);
+            let health = health.filter(|health| health.node == peer.node.0.get());
+            if let Some(known) = self.known.lock().get_mut(&peer.node) {
+                known.seen = health.map_or(known.seen, |_| Instant::now());
+                (known.health, peer.seen) = (health, known.seen);
+            }
+            Peer { health, ..peer }
+        };
+        Some(join_all(self.peers()?.into_iter().map(ask)).await)
+    }
+}
+
+impl Peer {
+    fn client(&self) -> Result<RecordingsClient<Timed<Channel>>, Status> {
+        let client = self.link.as_ref().map(|(_, client)| client.clone());
+        client.ok_or_else(|| Status::unavailable("its address is unknown"))
+    }
+
+    pub(super) fn evicted_before_ms(&self) -> u64 {
+        self.health.map_or(0, |it| it.evicted_before_ms)
+    }
+
+    /// Its folder for the repair of one recording.
+    pub(super) fn store_with<'a>(&'a self, inventory: Option<&'a Inventory>) -> Store<'a> {
+        Store {
+            name: &self.name,
+            pieces: inventory.map(|it| it.offered.as_slice()),
+            evicted_before_ms: self.evicted_before_ms(),
+            is_unwritable: self.health.is_some_and(|it| it.is_unwritable),
+        }
+    }
+
+    pub(super) async fn inventory(
+        &self,
+        key: &StreamKey,
+        before: Before,
+    ) -> Result<Inventory, Status> {
+        let query = InventoryQuery {
+            key: Some(key.into()),
+            before: before.into(),
+        };
+        let unpack = |list: &[u8]| {
+            packed::unpack(list).ok_or_else(|| Status::internal("the list is damaged"))
+        };
+        within(LIST_TIMEOUT, async {
+            let mut lists = self.client()?.inventory(query).await?.into_inner();
+            let mut all = Inventory::default();
+            while let Some(list) = lists.message().await? {
+                all.offered.extend(unpack(&list.packed)?);
+                if !list.damaged.is_empty() {
+                    all.damaged.extend(unpack(&list.damaged)?);
+                }
+            }
+            Ok(all)
+        })
+        .await
+    }
+
+    /// The digests of its folder, by the hash of the stream.
+    pub(super) async fn digests(&self) -> Result<HashMap<u64, u64>, Status> {
+        within(LIST_TIMEOUT, async {
+            let messages = self.client()?.digests(RecordingNamesQuery {}).await?;
+            let (mut messages, mut all) = (messages.into_inner(), HashMap::new());
+            while let Some(some) = messages.message().await? {
+                all.extend(some.streams.into_iter().zip(some.hashes));
+            }
+            Ok(all)
+        })
+        .await
+    }
+
+    pub(super) async fn evacuate(&self, nodes: &[u64]) -> Result<Evacuated, Status> {
+        let nodes = nodes.to_vec();
+        let asked = async { self.client()?.evacuate(Evacuation { nodes }).await };
+        Ok(within(HEALTH_TIMEOUT, asked).await?.into_inner())
+    }
+
+    /// Its copy of a segment.
+    pub(super) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Status> {
+        let read = async { super::elsewhere::load(self.client()?, key, piece).await };
+        within(COPY_TIMEOUT, read).await.map(Bytes::from)
+    }
+
+    /// Has it keep a copy.
+    pub(super) async fn store(
+        &self,
+        (key, piece): (&StreamKey, &Piece),
+        data: &[Bytes],
+        details: PieceQuery,
+    ) -> Result<(), Status> {
+        let messages = pieces::store(key, piece.to_string(), data, details);
+        let messages = futures_util::stream::iter(messages);
+        let stored = async { self.client()?.store(messages).await };
+        within(COPY_TIMEOUT, stored).await.map(drop)
+    }
+}
+
+async fn within<T>(
+    time: Duration,
+    call: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
+    let done = tokio::time::timeout(time, call).await;
+    done.unwrap_or_else(|_| Err(Status::deadline_exceeded("it takes too long")))
+}

@@ -1,0 +1,51 @@
+//! Forwards a change to the leader, once.
+//!
+//! A forwarded request is marked in its metadata, so that two origins that take each other for the leader do not
+//! forward in a loop.
+
+use node::metrics::Timed;
+use tonic::metadata::{MetadataMap, MetadataValue};
+use tonic::transport::Channel;
+use tonic::{Request, Status};
+
+use origin_raft::{RaftHandle, Refused};
+
+const FORWARDED: &str = "selvage-handed-on";
+
+/// A channel to the leader, for a change that was refused here.
+///
+/// # Errors
+/// The change was refused for another reason, or was forwarded before.
+pub(super) fn leader(
+    raft: &RaftHandle,
+    refused: Refused,
+    came: &MetadataMap,
+) -> Result<Timed<Channel>, Status> {
+    match refused {
+        Refused::Status(status) => Err(status),
+        Refused::Leads(leader) if is_forwarded(came) => {
+            Err(Status::unavailable(format!("node {leader} leads")))
+        }
+        Refused::Leads(leader) => {
+            let address = raft.addresses().find(leader).ok_or_else(|| {
+                Status::unavailable(format!("node {leader} leads, but its address is unknown"))
+            })?;
+            let channel = raft.connector().channel(&address);
+            channel.map_err(|error| Status::unavailable(error.to_string()))
+        }
+    }
+}
+
+/// Whether another origin has forwarded the request.
+pub(super) fn is_forwarded(came: &MetadataMap) -> bool {
+    came.contains_key(FORWARDED)
+}
+
+/// The message, marked as forwarded.
+pub(super) fn forwarded<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request
+        .metadata_mut()
+        .insert(FORWARDED, MetadataValue::from_static("1"));
+    request
+}

@@ -1,0 +1,595 @@
+//! Drives the [`Scheduler`] of jobs, and keeps the rules from the admin API in a replicated table.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use access::channel::ChannelName;
+use api::channels::Rules;
+use api::problems::Known;
+use bytes::Bytes;
+use fabric::GRPC_MESSAGE_MAX;
+use fabric::v1::JobMessage;
+use fabric::v1::jobs_server::{Jobs, JobsServer};
+use jobs::limits::{REPORT_EVERY, RULES_MAX};
+use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
+use jobs::{Definition, Kind, Reason, Rule, Scheduler};
+use ledger::tables::{Schema, Tables, Write};
+use model::{LogIndex, StreamKey, VhostName};
+use node::shutdown::Drain;
+use parking_lot::{Mutex, MutexGuard};
+use problems::{Code, HeldBack, Subject};
+use tokio::sync::{Notify, mpsc, watch};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_stream::{Stream, StreamExt as _};
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Status, Streaming};
+use tracing::info;
+
+use super::slots::Slots;
+use origin_config::limits::{HELLO_TIMEOUT, Limits};
+use origin_raft::restore::restored_at;
+use origin_raft::{Leadership, RaftHandle, Update};
+
+/// Serves edges and operators. Clones are the same.
+#[derive(Clone)]
+pub struct Service {
+    raft: RaftHandle,
+    state: Arc<Mutex<State>>,
+    reported: Arc<Notify>,
+    stopped: Drain,
+    slots: Slots,
+    /// Stands for this cluster in the search for loops while this origin leads. Clusters may have equal names.
+    mark: u64,
+}
+
+#[derive(Default)]
+struct State {
+    scheduler: Scheduler,
+    edges: BTreeMap<String, Edge>,
+    /// When this origin last scheduled as the leader; `None` if it follows.
+    led: Option<Instant>,
+    /// How long the scheduler last took.
+    took: Duration,
+}
+
+struct Edge {
+    commands: mpsc::Sender<JobMessage>,
+    /// The version of the rules and the plan that this origin, as the leader, has last sent to the edge.
+    plan: Option<(u64, Plan)>,
+    /// The successors that the edge was last told of.
+    successors: Vec<(JobId, u64)>,
+}
+
+/// A rule from the API, with its secrets.
+#[derive(Clone, PartialEq)]
+struct Row(Definition);
+
+/// How often new publishes and silent workers are looked for while there are rules.
+const TICK: Duration = Duration::from_millis(200);
+
+/// Reports are collected for this long, so that many edges do not cost more than a few.
+const COLLECT: Duration = Duration::from_millis(30);
+
+/// A slow scheduler pauses for this many times its own duration, so that it does not delay the Raft log.
+const COLLECT_FACTOR: u32 = 8;
+
+/// How long the jobs of a removed rule may take to end.
+const END_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Commands that wait for one edge. A plan that does not fit is sent later.
+const QUEUE: usize = 8;
+
+impl Schema for Row {
+    const TABLE: &'static str = "jobs";
+
+    fn encode(&self) -> Bytes {
+        self.0.encode()
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        Definition::decode(bytes).map(Self)
+    }
+}
+
+impl Service {
+    /// Serves until `stopped`.
+    pub fn new(raft: RaftHandle, stopped: Drain, limits: &Limits) -> Self {
+        Self {
+            raft,
+            state: Arc::default(),
+            reported: Arc::default(),
+            stopped,
+            slots: Slots::per_link(limits),
+            mark: RandomState::new().hash_one(()),
+        }
+    }
+
+    pub fn server(self) -> JobsServer<Self> {
+        JobsServer::new(self).max_decoding_message_size(GRPC_MESSAGE_MAX)
+    }
+
+    /// Schedules for ever. Only the leader tells the edges.
+    pub async fn run(self, mut lead: watch::Receiver<Leadership>) {
+        let mut updates = self.raft.updates();
+        self.load();
+        loop {
+            let is_leader = lead.borrow_and_update().here;
+            let is_due = self
+                .schedule(Some(is_leader))
+                .await
+                .is_some_and(|mut state| {
+                    state.send_successors();
+                    is_leader && state.send_plans(self.mark, false)
+                });
+            // A leader that was paused must not end jobs by what it knew before.
+            if is_due && self.raft.barrier().await.is_ok() && lead.borrow().here {
+                self.load();
+                if let Some(mut state) = self.schedule(Some(true)).await {
+                    state.send_plans(self.mark, true);
+                }
+            } else if !is_leader {
+                self.state()
+                    .edges
+                    .values_mut()
+                    .for_each(|edge| edge.plan = None);
+            }
+            let ticks = is_due || self.state().scheduler.has_rules();
+            let collect = (COLLECT_FACTOR * self.state().took).clamp(COLLECT, REPORT_EVERY / 2);
+            let changed = async {
+                loop {
+                    match updates.next().await {
+                        Update::Row(path) if path.key::<Row>().is_none() => {}
+                        Update::Deployments => {}
+                        Update::Row(_) | Update::All => return,
+                    }
+                }
+            };
+            tokio::select! {
+                () = changed => self.load(),
+                () = self.reported.notified() => tokio::time::sleep(collect).await,
+                Ok(()) = lead.changed() => {}
+                () = tokio::time::sleep(TICK.max(collect)), if ticks => {}
+            }
+        }
+    }
+
+    /// The jobs that no worker can run, with the reason.
+    pub fn without_worker(&self) -> Vec<(Subject, String)> {
+        let state = self.state();
+        let all = state.scheduler.list().into_iter();
+        // The viewers' edge reports a missing conversion, together with the setting of the encoder.
+        all.filter(|it| !it.is_held && jobs::conversion::Conversion::named(&it.id.rule).is_none())
+            .filter_map(|it| {
+                Some((
+                    Subject::job(&it.id.rule, &it.id.stream),
+                    it.worker.err()?.to_owned(),
+                ))
+            })
+            .collect()
+    }
+
+    /// The jobs that a limit or a back-off keeps from starting.
+    pub fn held_back(&self) -> Vec<HeldBack> {
+        let all = self.state().scheduler.shortfalls().into_iter();
+        all.map(|it| HeldBack {
+            code: match it.reason {
+                Reason::Jobs => Code::JobLimit,
+                Reason::ViewersJobs | Reason::Trials => Code::DemandLimited,
+                Reason::Failed => Code::DemandUnmet,
+            },
+            subject: Subject::job(&it.id.rule, &it.id.stream),
+            cause: it.cause,
+        })
+        .collect()
+    }
+
+    /// The jobs that have lost their rule together with an edge within this time, with the reason.
+    pub fn orphans(&self, within: Duration) -> Vec<(Subject, String)> {
+        let mut state = self.state();
+        let all = state
+            .scheduler
+            .orphans(within, node::clock::now())
+            .map(|(id, edge)| {
+                let why = format!("{edge} was the last edge with its rule, and is gone");
+                (Subject::job(&id.rule, &id.stream), why)
+            });
+        all.collect()
+    }
+
+    /// For the admin API.
+    pub async fn list(&self, known: &Known) -> serde_json::Value {
+        self.load();
+        drop(self.schedule(None).await);
+        api::jobs::list(&self.state().scheduler, known)
+    }
+
+    /// The rules that apply to a channel.
+    pub async fn of_channel(&self, name: &ChannelName, known: &Known) -> Rules {
+        let own = self.own(name);
+        self.load();
+        drop(self.schedule(None).await);
+        Rules::of(name, &self.state().scheduler, &own, known)
+    }
+
+    /// The rules from the API.
+    pub fn stored(&self) -> Vec<Rule> {
+        rules_in(&self.raft.tables())
+    }
+
+    /// The rules from the API that name exactly the stream of a channel.
+    pub fn own(&self, name: &ChannelName) -> Vec<Rule> {
+        let (mut rules, path) = (self.stored(), name.path());
+        rules.retain(|it| it.about.streams.only() == Some(&path));
+        rules
+    }
+
+    /// The publishes that the rules make renditions of a channel's stream.
+    pub async fn published_renditions(&self, name: &ChannelName) -> Vec<StreamKey> {
+        self.load();
+        drop(self.schedule(None).await);
+        let (state, path) = (self.state(), name.path());
+        let rules = state
+            .scheduler
+            .rules()
+            .iter()
+            .filter(|it| it.streams.has(&path));
+        let suffixes = rules.flat_map(|it| &it.renditions.suffixes);
+        let stream =
+            |suffix| StreamKey::at_path(VhostName::default_vhost(), &format!("{path}{suffix}"));
+        suffixes.flat_map(stream).collect()
+    }
+
+    /// See [`Scheduler::host_to_confirm`].
+    pub fn host_to_confirm(&self, definition: &Definition) -> Option<String> {
+        let rule = Rule::new(definition.clone())
+            .and_then(Rule::check_new)
+            .ok()?;
+        let state = self.state();
+        Some(state.scheduler.host_to_confirm(&rule.about)?.name.clone())
+    }
+
+    /// Stores a rule. Returns its name.
+    pub async fn add(&self, definition: Definition) -> Result<String, Status> {
+        let rule = Rule::new(definition).and_then(Rule::check_new);
+        let rule = rule.map_err(|why| Status::failed_precondition(why.to_string()))?;
+        let name = rule.about.name.clone();
+        self.check_stored(&name)?;
+        if let Some(why) = self.state().scheduler.refuses_hosts(&rule.about) {
+            return Err(Status::failed_precondition(why));
+        }
+        self.raft.barrier().await?;
+        if let Some(Row(other)) = self
+            .raft
+            .tables()
+            .get::<Row>(&name)
+            .row
+            .filter(|it| it.0.kind != rule.about.kind)
+        {
+            let why = format!(
+                "{name} is a rule of the kind {}: remove it, or choose another name",
+                other.kind.name()
+            );
+            return Err(Status::failed_precondition(why));
+        }
+        if self
+            .raft
+            .tables()
+            .rows::<Row>()
+            .filter(|(other, _)| *other != name)
+            .count()
+            >= RULES_MAX
+        {
+            return Err(Status::resource_exhausted(format!(
+                "there are {RULES_MAX} rules already"
+            )));
+        }
+        self.raft
+            .update(&name, |_| Some(Row(rule.definition.clone())))
+            .await?;
+        // An equal rule is not written again.
+        self.start(&name).await?;
+        let (kind, about) = (rule.about.kind.name(), &rule.about);
+        info!(
+            name,
+            kind,
+            streams = about.streams.as_str(),
+            target = about.target,
+            "a rule for jobs is added"
+        );
+        Ok(name)
+    }
+
+    pub async fn remove(&self, name: &str) -> Result<(), Status> {
+        self.raft.barrier().await?;
+        if self.raft.tables().get::<Row>(name).row.is_none() {
+            self.check_stored(name)?;
+            return Err(unknown(name));
+        }
+        self.raft.update(name, |_: Option<Row>| None).await?;
+        info!(name, "a rule for jobs is removed");
+        Ok(())
+    }
+
+    /// Waits until no edge reports a job of a rule that was removed. Returns the edges that still do.
+    pub async fn until_ended(&self, name: &str) -> Vec<String> {
+        let until = tokio::time::Instant::now() + END_TIMEOUT;
+        loop {
+            // A rule of a configuration may have the same name.
+            let running: Vec<_> = match &self.state().scheduler {
+                scheduler if scheduler.is_configured(name) => Vec::new(),
+                scheduler => scheduler
+                    .runners(name)
+                    .map(|(edge, _)| edge.to_owned())
+                    .collect(),
+            };
+            if running.is_empty() || tokio::time::Instant::now() >= until {
+                return running;
+            }
+            tokio::time::sleep(COLLECT).await;
+        }
+    }
+
+    /// Starts a rule if it [is paused](is_paused), and returns whether it was.
+    async fn start(&self, name: &str) -> Result<bool, Status> {
+        loop {
+            let tables = self.raft.tables();
+            if !is_paused(&tables, name) {
+                return Ok(false);
+            }
+            let read = tables.get::<Row>(name);
+            let write = Write::new(name, read.version, read.row.as_ref());
+            if self.raft.write(write).await? {
+                info!(name, "a restored push is started");
+                return Ok(true);
+            }
+        }
+    }
+
+    pub async fn restart(&self, name: &str) -> Result<(), Status> {
+        self.raft.barrier().await?;
+        let is_configured = self.state().scheduler.is_configured(name);
+        if !is_configured && self.start(name).await? {
+            return Ok(());
+        }
+        let mut state = self.state();
+        state.scheduler.restart(name);
+        if !is_configured && self.raft.tables().get::<Row>(name).row.is_none() {
+            return Err(unknown(name));
+        }
+        let own = state
+            .scheduler
+            .list()
+            .into_iter()
+            .filter(|it| it.id.rule == name && !it.is_held);
+        let workers: Vec<_> = own.map(|it| it.worker).collect();
+        if let Some(Err(why)) = workers
+            .first()
+            .filter(|_| workers.iter().all(Result::is_err))
+        {
+            return Err(Status::failed_precondition(format!(
+                "no worker runs {name}: {why}"
+            )));
+        }
+        let json = Command::Restart(name.to_owned()).encode();
+        let runners: BTreeMap<_, _> = state.scheduler.runners(name).collect();
+        let mut result = Ok(());
+        for (edge, link) in &state.edges {
+            let is_sent = link
+                .commands
+                .try_send(JobMessage { json: json.clone() })
+                .is_ok();
+            if runners
+                .get(edge.as_str())
+                .is_some_and(|is_silent| *is_silent || !is_sent)
+            {
+                result = Err(Status::aborted(format!(
+                    "{edge} runs a job of {name}, and does not answer"
+                )));
+            }
+        }
+        result
+    }
+
+    fn check_stored(&self, name: &str) -> Result<(), Status> {
+        match self.state().scheduler.is_configured(name) {
+            true => Err(Status::failed_precondition(format!(
+                "{name} is in the configuration of an edge: change it there"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    fn load(&self) {
+        let tables = self.raft.tables();
+        let rules = rules_in(&tables);
+        let names = rules.iter().map(|it| &it.about.name);
+        let paused = names.filter(|name| is_paused(&tables, name));
+        let scheduler = &mut self.state().scheduler;
+        scheduler.set_paused(paused.cloned());
+        scheduler.set_stored(rules);
+    }
+
+    /// `is_leader` is `None` if the caller does not know. The state is still locked, so its plans cover all reports.
+    async fn schedule(&self, is_leader: Option<bool>) -> Option<MutexGuard<'_, State>> {
+        let has_rules = self.state().scheduler.has_rules();
+        let streams = match has_rules {
+            true => self.raft.streams(usize::MAX).await.ok()?,
+            false => Vec::new(),
+        };
+        let public = VhostName::default_vhost();
+        let streams = streams.into_iter().filter(|it| it.0.at.vhost == public);
+        let publishers = streams.map(|(key, stream)| {
+            let edge = stream.holder.map(|it| it.edge.to_string());
+            (key.canonical().path(), edge.unwrap_or_default())
+        });
+        let publishers: BTreeMap<_, _> = publishers.collect();
+        let published = publishers.keys().cloned().collect();
+        let (mut state, now) = (self.state(), node::clock::now());
+        // The first rules have arrived meanwhile, and another call follows.
+        if !has_rules && state.scheduler.has_rules() {
+            return None;
+        }
+        if let Some(is_leader) = is_leader {
+            state.led = is_leader.then_some(now);
+            state.scheduler.set_lead(is_leader, now);
+        }
+        state.scheduler.set_publishers(publishers);
+        state.scheduler.schedule(&published, now);
+        state.took = node::clock::now().saturating_duration_since(now);
+        Some(state)
+    }
+
+    /// Takes the reports of an edge until its link ends, or it has a newer one.
+    async fn read(
+        &self,
+        name: &str,
+        own: &mpsc::Sender<JobMessage>,
+        mut incoming: Streaming<JobMessage>,
+    ) {
+        while let Ok(Some(message)) = incoming.message().await {
+            let report = Report::decode(&message.json);
+            let mut state = self.state();
+            match report.filter(|it| it.edge == name && state.is_link(name, own)) {
+                Some(report) => self.take_report(&mut state, report, own),
+                None => return,
+            }
+        }
+    }
+
+    /// A report also stands in for the renewal of the edge's leases, as long as the leader answers it.
+    fn take_report(&self, state: &mut State, report: Report, link: &mpsc::Sender<JobMessage>) {
+        let now = node::clock::now();
+        let since = LogIndex(report.leases_since.unwrap_or_default());
+        self.raft.note_contact(report.edge.clone(), since);
+        let leads = state.led.is_some_and(|at| now < at + 2 * REPORT_EVERY);
+        if leads && report.leases_since.is_some() && !report.jobs.is_empty() {
+            let json = Command::Heard.encode();
+            let _ = link.try_send(JobMessage { json });
+        }
+        state.scheduler.handle_report(report, now);
+        self.reported.notify_one();
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock()
+    }
+}
+
+impl State {
+    /// Returns whether a plan has changed. It is sent only if the lead `is_confirmed`.
+    fn send_plans(&mut self, mark: u64, is_confirmed: bool) -> bool {
+        let Self {
+            scheduler, edges, ..
+        } = self;
+        let mut has_changed = false;
+        for (name, edge) in edges {
+            let version = scheduler.rules_version();
+            let plan = (version, scheduler.plan_without_rules(name, mark));
+            if edge.plan.as_ref() == Some(&plan) {
+                continue;
+            }
+            has_changed = true;
+            if !is_confirmed {
+                break;
+            }
+            let has_rules = edge.plan.as_ref().is_some_and(|it| it.0 == version);
+            let sent = match has_rules {
+                true => plan.1.clone(),
+                false => scheduler.plan(name, mark),
+            };
+            let json = Command::Plan(sent).encode();
+            edge.plan = edge
+                .commands
+                .try_send(JobMessage { json })
+                .ok()
+                .map(|()| plan);
+        }
+        has_changed
+    }
+
+    /// Tells each edge which of its jobs have a successor, if that has changed.
+    fn send_successors(&mut self) {
+        let mut all = self.scheduler.successors();
+        for (name, edge) in &mut self.edges {
+            let successors = all.remove(name.as_str()).unwrap_or_default();
+            if edge.successors != successors {
+                let json = Command::Superseded(successors.clone()).encode();
+                if edge.commands.try_send(JobMessage { json }).is_ok() {
+                    edge.successors = successors;
+                }
+            }
+        }
+    }
+
+    fn is_link(&self, name: &str, link: &mpsc::Sender<JobMessage>) -> bool {
+        self.edges
+            .get(name)
+            .is_some_and(|it| it.commands.same_channel(link))
+    }
+}
+
+fn rules_in(tables: &Tables) -> Vec<Rule> {
+    let rows = tables.rows::<Row>();
+    rows.filter_map(|(_, row)| Rule::new(row.0).ok()).collect()
+}
+
+/// A push is paused if its row was last written before a restore. The cluster of the backup may still send to its destination.
+fn is_paused(tables: &Tables, name: &str) -> bool {
+    let read = tables.get::<Row>(name);
+    read.row.is_some_and(|it| it.0.kind == Kind::Push) && read.version < restored_at(tables)
+}
+
+fn unknown(name: &str) -> Status {
+    Status::not_found(format!("there is no rule {name}"))
+}
+
+#[tonic::async_trait]
+impl Jobs for Service {
+    type AttendStream = Pin<Box<dyn Stream<Item = Result<JobMessage, Status>> + Send>>;
+
+    async fn attend(
+        &self,
+        request: Request<Streaming<JobMessage>>,
+    ) -> Result<Response<Self::AttendStream>, Status> {
+        let slot = self.slots.take()?;
+        let mut incoming = request.into_inner();
+        let first = tokio::time::timeout(HELLO_TIMEOUT, incoming.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("no first message"))??;
+        let first = first.and_then(|it| Report::decode(&it.json));
+        let first =
+            first.ok_or_else(|| Status::invalid_argument("the first message is no report"))?;
+        let (commands, outgoing) = mpsc::channel(QUEUE);
+        let (service, name, own) = (self.clone(), first.edge.clone(), commands.clone());
+        let edge = Edge {
+            commands,
+            plan: None,
+            successors: Vec::new(),
+        };
+        {
+            // Under one lock: a plan for an edge without a report would end its jobs.
+            let mut state = self.state();
+            state.edges.insert(name.clone(), edge);
+            self.take_report(&mut state, first, &own);
+        }
+        node::task::spawn(async move {
+            tokio::select! {
+                () = service.read(&name, &own, incoming) => {}
+                () = own.closed() => {}
+                () = service.stopped.draining() => {}
+            }
+            let mut state = service.state();
+            if state.is_link(&name, &own) {
+                state.edges.remove(&name);
+                state.scheduler.handle_gone(&name);
+                service.reported.notify_one();
+            }
+        });
+        let mut response = slot.respond(ReceiverStream::new(outgoing).map(Ok));
+        let yes = MetadataValue::from_static("1");
+        response.metadata_mut().insert(KEEPS_RULES, yes);
+        Ok(response)
+    }
+}

@@ -1,0 +1,22 @@
+//! The gRPC services for edges, other origins and operators.
+#![allow(
+    missing_docs,
+    reason = "only the other crates of the origin use these items"
+)]
+
+pub mod access;
+pub mod apps;
+pub mod cluster;
+pub mod detours;
+pub mod directory;
+pub mod fms;
+mod forward;
+pub mod jobs;
+pub mod leases;
+pub mod media;
+pub mod peers;
+pub mod raft;
+pub mod recordings;
+pub mod shared;
+mod slots;
+pub mod tunnels;

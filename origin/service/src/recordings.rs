@@ -1,0 +1,321 @@
+//! Recordings for edges, and copies from other origins.
+
+mod listing;
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use fabric::limits::{PIECE_DATA_BYTES, RECORDING_NAMES_MAX};
+use fabric::v1::piece_query::{Purpose, Step};
+use fabric::v1::recordings_server::{Recordings, RecordingsServer};
+use fabric::v1::{
+    Evacuated, Evacuation, InventoryQuery, PieceData, PieceQuery, PieceStored, RecordingDeleted,
+    RecordingDigests, RecordingList, RecordingNames, RecordingNamesQuery, RecordingOrders,
+    RecordingQuery, RecordingSummaries, StoreHealth, StoreHealthQuery,
+};
+use fabric::{GRPC_MESSAGE_MAX, convert};
+use model::StreamKey;
+use recording::limits::FILE_BYTES_MAX;
+use recording::manifest::Condition;
+use recording::{ImportStep, Piece, packed};
+use tokio::sync::Semaphore;
+use tokio_stream::Stream;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use hub::Hub;
+use origin_config::limits::{PIECES_READ, file_calls};
+use origin_raft::RaftHandle;
+use origin_recorder::{Recorder, from_wire, to_wire};
+
+/// The recordings of this origin.
+#[derive(Clone)]
+pub struct Service {
+    raft: RaftHandle,
+    hub: Arc<Hub>,
+    recorder: Recorder,
+    /// Bounds the memory of pieces that are read.
+    reads: Arc<Semaphore>,
+    /// Bounds the threads that work on files.
+    threads: Arc<Semaphore>,
+}
+
+type Answer<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+impl Service {
+    pub fn new(raft: RaftHandle, hub: Arc<Hub>, recorder: Recorder) -> Self {
+        Self {
+            raft,
+            hub,
+            recorder,
+            reads: Arc::new(Semaphore::new(PIECES_READ)),
+            threads: Arc::new(Semaphore::new(file_calls())),
+        }
+    }
+
+    pub fn server(self) -> RecordingsServer<Self> {
+        RecordingsServer::new(self).max_decoding_message_size(GRPC_MESSAGE_MAX)
+    }
+
+    /// Stores the file of a segment here.
+    pub async fn keep(
+        &self,
+        key: StreamKey,
+        piece: Piece,
+        file: Bytes,
+        details: PieceQuery,
+    ) -> Result<(), Status> {
+        let (of, received) = (key.clone(), file.clone());
+        let checksum = self
+            .with_files(move |it| it.verify(&of, &piece, &received))
+            .await?;
+        let is_import = details.purpose() == Purpose::Unspecified && piece.is_imported();
+        let is_repair = details.purpose() == Purpose::Repair;
+        let (repair, is_last, of) = (self.recorder.repair(), details.is_last, key.clone());
+        if is_import {
+            repair
+                .import(&key, &piece, import_step(details.step()))
+                .await?;
+        }
+        self.with_files(move |it| it.keep_copy((&of, &piece), (file, checksum), &details))
+            .await?;
+        if is_repair {
+            repair.tidy_if_deleted(&key, piece).await;
+        }
+        match is_import && is_last {
+            true => repair.finish_import(&key, &piece).await,
+            false => Ok(()),
+        }
+    }
+
+    /// Runs something with the files, without holding up the runtime.
+    async fn with_files<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&Recorder) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Status> {
+        let recorder = self.recorder.clone();
+        let thread = Arc::clone(&self.threads).acquire_owned().await;
+        let work = move || {
+            // The work goes on if the call is cancelled.
+            let _held = thread;
+            act(&recorder)
+        };
+        let done = node::task::spawn_blocking(work).await;
+        done.map_err(|_| Status::internal("reading recordings failed"))?
+            .map_err(|error| status(&error))
+    }
+}
+
+const fn import_step(step: Step) -> ImportStep {
+    match step {
+        Step::Unspecified | Step::Unmarked => ImportStep::Unmarked,
+        Step::First => ImportStep::First,
+        Step::Over => ImportStep::Over,
+        Step::Next => ImportStep::Next,
+    }
+}
+
+fn status(error: &io::Error) -> Status {
+    let kind = error.kind();
+    if kind == io::ErrorKind::InvalidInput {
+        return Status::invalid_argument(format!("the segment is damaged: {error}"));
+    }
+    if kind == io::ErrorKind::NotFound {
+        return Status::not_found("there is no such piece here");
+    }
+    if [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&kind) {
+        return Status::resource_exhausted("there is no space");
+    }
+    Status::unavailable(error.to_string())
+}
+
+/// Why the object store did not do it.
+fn refusal(error: io::Error) -> Status {
+    if error.kind() == io::ErrorKind::NotFound {
+        return status(&error);
+    }
+    Status::failed_precondition(error.to_string())
+}
+
+fn key(query: Option<fabric::v1::StreamKey>) -> Result<StreamKey, Status> {
+    let key = convert::key(query, "key");
+    key.map_err(|invalid| Status::invalid_argument(invalid.to_string()))
+}
+
+fn piece(query: PieceQuery) -> Result<(StreamKey, Piece), Status> {
+    let piece = query.piece.parse::<Piece>();
+    let piece = piece.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if piece.bytes > FILE_BYTES_MAX {
+        return Err(Status::invalid_argument("the piece is too large"));
+    }
+    Ok((key(query.key)?, piece))
+}
+
+fn answer<T: Send + 'static>(
+    messages: impl Iterator<Item = T> + Send + 'static,
+) -> Response<Answer<T>> {
+    let messages = messages.map(Ok);
+    Response::new(Box::pin(futures_util::stream::iter(messages)))
+}
+
+#[tonic::async_trait]
+impl Recordings for Service {
+    type ListStream = Answer<RecordingList>;
+    type ReadStream = Answer<PieceData>;
+    type NamesStream = Answer<RecordingNames>;
+    type SummariesStream = Answer<RecordingSummaries>;
+    type InventoryStream = Answer<RecordingList>;
+    type DigestsStream = Answer<RecordingDigests>;
+
+    async fn list(
+        &self,
+        request: Request<RecordingQuery>,
+    ) -> Result<Response<Self::ListStream>, Status> {
+        let query = request.into_inner();
+        let key = key(query.key.clone())?;
+        Ok(answer(self.lists(&key, &query).await?.into_iter()))
+    }
+
+    async fn summaries(
+        &self,
+        _: Request<RecordingNamesQuery>,
+    ) -> Result<Response<Self::SummariesStream>, Status> {
+        Ok(answer(self.summarize().await?.into_iter()))
+    }
+
+    async fn inventory(
+        &self,
+        request: Request<InventoryQuery>,
+    ) -> Result<Response<Self::InventoryStream>, Status> {
+        let query = request.into_inner();
+        let (before, key) = (query.before(), key(query.key)?);
+        let _thread = self.threads.acquire().await;
+        let held = self.recorder.repair().inventory(&key, before).await?;
+        let offered = held.iter().filter(|it| it.is_offered());
+        let offered: Vec<_> = offered.map(|it| it.piece).collect();
+        let mut lists = listing::in_messages(&RecordingList::default(), &offered, true);
+        let damaged = held.iter().filter(|it| it.condition == Condition::Damaged);
+        let damaged: Vec<_> = damaged
+            .map(|it| it.piece)
+            .take(listing::PACKED_MAX)
+            .collect();
+        lists[0].damaged = packed::pack(&damaged).into();
+        Ok(answer(lists.into_iter()))
+    }
+
+    async fn health(
+        &self,
+        query: Request<StoreHealthQuery>,
+    ) -> Result<Response<StoreHealth>, Status> {
+        Ok(Response::new(
+            self.recorder.repair().health(query.get_ref().audit),
+        ))
+    }
+
+    async fn digests(
+        &self,
+        _: Request<RecordingNamesQuery>,
+    ) -> Result<Response<Self::DigestsStream>, Status> {
+        Ok(answer(self.recorder.repair().offer().await?.into_iter()))
+    }
+
+    async fn evacuate(&self, request: Request<Evacuation>) -> Result<Response<Evacuated>, Status> {
+        Ok(Response::new(
+            self.recorder.repair().evacuate(request.into_inner().nodes),
+        ))
+    }
+
+    async fn read(
+        &self,
+        request: Request<PieceQuery>,
+    ) -> Result<Response<Self::ReadStream>, Status> {
+        let query = request.into_inner();
+        let (key, piece) = piece(query)?;
+        let place = self.reads.clone().acquire_owned().await;
+        let film = match self.recorder.films() {
+            Some(films) => films.read(&key, piece).await,
+            None => None,
+        };
+        let of = key.clone();
+        let newest = self.recorder.read_newest(&key, &piece).map(Ok);
+        let here = async {
+            match film.or(newest) {
+                Some(film) => film.map_err(|error| status(&error)),
+                None => self.with_files(move |it| it.read_file(&of, &piece)).await,
+            }
+        };
+        let mut file = match (here.await, self.recorder.bucket()) {
+            (Err(status), Some(bucket)) if status.code() == Code::NotFound => {
+                let file = bucket.read(&key, &piece).await.map_err(refusal)?;
+                self.with_files(move |it| it.check_object(&key, &piece, file))
+                    .await?
+            }
+            (here, _) => here?,
+        };
+        Ok(answer(std::iter::from_fn(move || {
+            let _ = &place;
+            let data = file.split_to(file.len().min(PIECE_DATA_BYTES));
+            (!data.is_empty()).then_some(PieceData { piece: None, data })
+        })))
+    }
+
+    async fn store(
+        &self,
+        request: Request<Streaming<PieceData>>,
+    ) -> Result<Response<PieceStored>, Status> {
+        let mut messages = request.into_inner();
+        let first = messages.message().await?.and_then(|first| first.piece);
+        let first = first.unwrap_or_default();
+        let (key, piece) = piece(first.clone())?;
+        let _place = self.reads.clone().acquire_owned().await;
+        let mut file = BytesMut::new();
+        while let Some(PieceData { data, .. }) = messages.message().await? {
+            if (file.len() + data.len()) as u64 > piece.bytes {
+                return Err(Status::invalid_argument(
+                    "the piece is longer than its name says",
+                ));
+            }
+            file.extend_from_slice(&data);
+        }
+        if file.len() as u64 != piece.bytes {
+            return Err(Status::invalid_argument(
+                "the piece is shorter than its name says",
+            ));
+        }
+        self.keep(key, piece, file.freeze(), first).await?;
+        Ok(Response::new(PieceStored {}))
+    }
+
+    async fn names(
+        &self,
+        _: Request<RecordingNamesQuery>,
+    ) -> Result<Response<Self::NamesStream>, Status> {
+        let all = self.streams().await?;
+        let keys: Vec<_> = all.iter().map(Into::into).collect();
+        let names = keys.chunks(RECORDING_NAMES_MAX).map(|keys| RecordingNames {
+            keys: keys.to_vec(),
+        });
+        let names: Vec<_> = names.collect();
+        Ok(answer(names.into_iter()))
+    }
+
+    async fn delete(
+        &self,
+        request: Request<RecordingQuery>,
+    ) -> Result<Response<RecordingDeleted>, Status> {
+        let key = key(request.into_inner().key)?;
+        let pieces = self.recorder.repair().delete(&key).await?;
+        Ok(Response::new(RecordingDeleted { pieces }))
+    }
+
+    async fn order(
+        &self,
+        request: Request<RecordingOrders>,
+    ) -> Result<Response<RecordingOrders>, Status> {
+        let orders: Vec<_> = from_wire(request.into_inner()).collect();
+        self.raft.running()?;
+        self.recorder.order(&self.hub, &orders).await?;
+        Ok(Response::new(to_wire(&self.recorder.orders())))
+    }
+}

@@ -1,0 +1,252 @@
+//! Lists the segments of one recording, and all recordings.
+
+use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
+
+use fabric::limits::RECORDING_NAMES_MAX;
+use fabric::v1::{CatalogRow, RecordingList, RecordingQuery, RecordingSummaries, RecordingSummary};
+use ledger::tables::Schema as _;
+use model::StreamKey;
+use recording::{Piece, Recording, packed};
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{Service, refusal};
+use origin_raft::not_enabled;
+use origin_recorder::catalog::{self, Row};
+use origin_recorder::films::Found;
+use origin_recorder::{Age, Order, Problem, Recorder, stream_named};
+
+/// How long an answer waits for the object store. Edges wait for 2 s, and ask again.
+const STORE_TIMEOUT: Duration = Duration::from_millis(1_500);
+
+/// How long a list waits for the log. Without a majority it shows what this origin knows.
+const LOG_TIMEOUT: Duration = Duration::from_millis(300);
+
+/// How long it waits for the catalog to be complete after a start, and how often that is checked.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
+const SCAN_AGAIN: Duration = Duration::from_millis(50);
+
+/// How often the recorder is asked for the newest piece, and how long it has each time.
+const NEWEST_ATTEMPTS: usize = 10;
+const NEWEST_AGAIN: Duration = Duration::from_millis(10);
+
+/// How long an answer waits for the last pieces of a recording that has ended.
+const FINISH_TIMEOUT: Duration = Duration::from_millis(400);
+
+/// Packed names in one message: about 250 kB, and 1.5 MB at most.
+pub(super) const PACKED_MAX: usize = 16_384;
+
+impl Service {
+    pub const fn recorder(&self) -> &Recorder {
+        &self.recorder
+    }
+
+    /// The answer to `List`.
+    pub async fn lists(
+        &self,
+        key: &StreamKey,
+        query: &RecordingQuery,
+    ) -> Result<Vec<RecordingList>, Status> {
+        let sessions = || Some(self.recorder.sessions().report(key, query.marks_only));
+        if query.marks_only {
+            return Ok(vec![RecordingList {
+                sessions: sessions(),
+                ..RecordingList::default()
+            }]);
+        }
+        let row = catalog::read(&self.raft, key).await.ok().flatten();
+        let mut head = RecordingList {
+            published: self.hub.is_claimed(key),
+            recording: self.recorder.records(key),
+            keeps_all: self.recorder.keeps_all(key),
+            ..RecordingList::default()
+        };
+        head.recording = head.recording || !self.until_finished(key).await;
+        // Before the others: what is complete meanwhile is among them.
+        if query.follows
+            && let Some(newest) = self.newest(key).await
+        {
+            head.newest = newest.to_string();
+        }
+        let of = key.clone();
+        let mut pieces = self.with_files(move |it| it.folder().pieces(&of)).await?;
+        let mut oldest = pieces.iter().min().copied();
+        pieces.retain(|piece| piece.wall_ms >= query.since_ms);
+        pieces.sort();
+        let summary = row.as_ref().and_then(|row| row.catalog.recording.summary());
+        let may_be_stored = summary.is_some() || !self.recorder.repair().knows_bucket().await;
+        if let Some(bucket) = self.recorder.bucket()
+            && (may_be_stored || bucket.may_probe())
+        {
+            let recording = row.as_ref().map(|row| &row.catalog.recording);
+            let listed = bucket
+                .list(key, recording, Age::Recent(STORE_TIMEOUT))
+                .await;
+            let skipped = listed
+                .pieces
+                .partition_point(|it| it.wall_ms < query.since_ms);
+            pieces.extend(&listed.pieces[skipped..]);
+            let first = listed.pieces.first().copied();
+            oldest = oldest.into_iter().chain(first).min();
+            match listed.problem.filter(|_| may_be_stored) {
+                Some(Problem::Slow) => head.store_is_slow = true,
+                Some(Problem::Failed(why)) => head.store_error = why.to_string(),
+                // A lifecycle rule has removed its beginning.
+                None if query.since_ms == 0
+                    && summary.is_some_and(|it| {
+                        oldest.is_none_or(|first| first.wall_ms > it.began_ms)
+                    }) =>
+                {
+                    self.recorder.repair().check(key);
+                }
+                None => {}
+            }
+        }
+        if row.is_some() && summary.is_none() && oldest.is_some() {
+            // An operator has put these files there.
+            self.recorder.repair().check(key);
+        }
+        if let Some(films) = self.recorder.films() {
+            match films.find(key).await {
+                Found::Film(film) => {
+                    head.is_file = true;
+                    oldest = oldest.into_iter().chain(film.pieces().next()).min();
+                    pieces.extend(film.pieces().filter(|it| it.wall_ms >= query.since_ms));
+                }
+                Found::Unplayable(why) => head.unplayable = why.to_string(),
+                Found::Preparing => head.preparing = true,
+                Found::Nothing => {}
+            }
+        }
+        head.oldest_ms = oldest.map_or(0, |piece| piece.wall_ms);
+        let carried = self.hub.publication(key).map(|(_, epoch)| epoch);
+        let mut lists = in_messages(&head, &pieces, query.packed);
+        lists[0].sessions = sessions();
+        lists[0].catalog = row.map(
+            |Row {
+                 catalog, version, ..
+             }| CatalogRow {
+                row: catalog.recording.encode(),
+                version: version.0,
+                since: catalog.since.0,
+                // Media does not wait for the log.
+                bound: catalog.bound.max(carried.unwrap_or_default()).0,
+                last: catalog.last.max(carried.unwrap_or_default()).0,
+                start_entry: catalog.start.entry,
+                start_ms: catalog.start.wall_ms,
+            },
+        );
+        Ok(lists)
+    }
+
+    /// Waits until the last pieces of a recording are written; false if they are not in time. Edges would take a list without
+    /// them for the whole recording.
+    async fn until_finished(&self, key: &StreamKey) -> bool {
+        let until = Instant::now() + FINISH_TIMEOUT;
+        while self.recorder.is_finishing(key) {
+            if Instant::now() >= until {
+                return false;
+            }
+            tokio::time::sleep(NEWEST_AGAIN).await;
+        }
+        true
+    }
+
+    /// What there is of the piece that is being made. The recorder prepares it for whoever asks first.
+    async fn newest(&self, key: &StreamKey) -> Option<Piece> {
+        for _ in 0..NEWEST_ATTEMPTS {
+            if !self.recorder.records(key) {
+                return None;
+            }
+            if let Some(newest) = self.recorder.newest(key) {
+                return Some(newest);
+            }
+            tokio::time::sleep(NEWEST_AGAIN).await;
+        }
+        None
+    }
+
+    /// The streams that have a recording here, or in the catalog.
+    pub(super) async fn streams(&self) -> Result<BTreeSet<StreamKey>, Status> {
+        let mut all = self.with_files(|it| it.folder().streams()).await?.streams;
+        let tables = self.raft.tables();
+        let rows = tables
+            .rows::<Recording>()
+            .filter(|(_, row)| row.summary().is_some());
+        all.extend(rows.filter_map(|(name, _)| stream_named(name)));
+        if let Some(bucket) = self.recorder.bucket()
+            && !self.recorder.repair().knows_bucket().await
+        {
+            all.extend(bucket.streams().await.map_err(refusal)?);
+        }
+        Ok(all)
+    }
+
+    /// The answer to `Summaries`.
+    pub async fn summarize(&self) -> Result<Vec<RecordingSummaries>, Status> {
+        self.raft.running()?;
+        let _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()).await;
+        self.raft.tables().enabled().ok_or_else(not_enabled)?;
+        let until = Instant::now() + SCAN_TIMEOUT;
+        while !self.recorder.repair().knows_all().await {
+            if Instant::now() >= until {
+                return Err(Status::failed_precondition(
+                    "the catalog is not complete yet",
+                ));
+            }
+            tokio::time::sleep(SCAN_AGAIN).await;
+        }
+        let live = self.raft.streams(usize::MAX).await?.into_iter();
+        let live: HashMap<_, _> = live.map(|(key, it)| (key.canonical(), it.epoch)).collect();
+        let tables = self.raft.tables();
+        let recorder = self.recorder.clone();
+        let all = node::task::spawn_blocking(move || {
+            let rows = tables.rows::<Recording>().filter_map(|(name, row)| {
+                let (summary, key) = (row.summary()?, stream_named(name)?);
+                let is_stopped = || {
+                    tables.get::<Order>(name).row.is_some_and(|it| !it.is_on)
+                        || recorder.sessions().is_stopped(&key, summary.epoch)
+                };
+                Some(RecordingSummary {
+                    stream: key.path(),
+                    began_ms: summary.began_ms,
+                    duration_ms: summary.duration_ms,
+                    bytes: summary.bytes,
+                    recording: live.get(&key) == Some(&summary.epoch) && !is_stopped(),
+                    importing: row.is_importing(),
+                })
+            });
+            let rows: Vec<_> = rows.collect();
+            let messages = rows
+                .chunks(RECORDING_NAMES_MAX)
+                .map(|some| RecordingSummaries {
+                    recordings: some.to_vec(),
+                });
+            messages.collect()
+        });
+        all.await
+            .map_err(|_| Status::internal("listing recordings failed"))
+    }
+}
+
+/// At least one message like `head`, with the names of these segments.
+pub(super) fn in_messages(
+    head: &RecordingList,
+    pieces: &[Piece],
+    is_packed: bool,
+) -> Vec<RecordingList> {
+    let message = |some: &[Piece]| {
+        let mut list = head.clone();
+        match is_packed {
+            true => list.packed = packed::pack(some).into(),
+            false => list.pieces = some.iter().map(Piece::to_string).collect(),
+        }
+        list
+    };
+    match (pieces, is_packed) {
+        ([], _) => vec![message(&[])],
+        (_, true) => pieces.chunks(PACKED_MAX).map(message).collect(),
+        (_, false) => pieces.chunks(RECORDING_NAMES_MAX).map(message).collect(),
+    }
+}
