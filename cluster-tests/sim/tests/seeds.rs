@@ -64,6 +64,15 @@ fn two_hundred_seeds_break_no_rule() {
     assert!(happened.iter().all(|count| *count > 0), "{total:?}");
 }
 
+/// CI takes the first seed from the commit's hash, so each commit plays other runs.
+#[test]
+fn long_runs_from_a_given_seed_break_no_rule() {
+    let first: u64 = std::env::var("SELVAGE_SIM_FROM").map_or(SEEDS, |it| it.parse().unwrap());
+    for seed in first..first + 8 {
+        run(Options::of(seed)).unwrap();
+    }
+}
+
 #[test]
 fn the_same_seed_is_the_same_run() {
     for seed in [3, 5, 8] {
