@@ -89,10 +89,12 @@ fn rehearse(server: &Server, notes: &Value) -> Value {
     let encoder = Encoder::start(server.rtmp, key, "live", 11);
     let _viewer = Viewer::play(server.rtmp, "live", &format!("play?key={link}"));
     api.until("/audience/latest?stream=live/play", |it| it["peak"] == 1);
-    let listed = api.until("/recordings/live/play", |it| it["current"].is_u64());
+    let listed = api.until("/recordings/live/play", |it| {
+        it["sessions"][0]["id"].is_u64()
+    });
     server.admin("record end live/play");
     assert_eq!(encoder.finish(), End::Finished);
-    listed["current"].clone()
+    listed["sessions"][0]["id"].clone()
 }
 
 /// Checks a server that runs on a copy of `written`, and a server that is restored from the backup.
@@ -158,7 +160,7 @@ fn observe(server: &Server, notes: &Value) -> Value {
     let rules = api.ask("GET /jobs").1;
     let mut rules = rules["rules"].as_array().into_iter().flatten();
     let fallback = rules.find(|it| it["name"] == "play.fallback");
-    channel["fallback"] = json!(fallback.map(|it| [&it["kind"], &it["streams"], &it["urls"]]));
+    channel["fallback"] = json!(fallback.map(|it| [&it["kind"], &it["streams"], &it["target"]]));
     let audience = api.ask("GET /audience?stream=live/play").1;
     let audience = &audience["broadcasts"][0];
     let chat = server.run(&format!("so get {} room chat", chat_url(server)));
