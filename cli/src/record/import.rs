@@ -113,9 +113,9 @@ async fn store(segment: Imported, stream: &str, admin: &Admin) -> Result<(), Fai
     let stored = admin
         .call(PATIENCE, Method::PUT, &target, file.into())
         .await?;
-    let is_refused = stored.status == StatusCode::CONFLICT.as_u16();
+    let is_refused = segment.is_first && stored.status == StatusCode::CONFLICT.as_u16();
     stored.value().map(drop).map_err(|why| match is_refused {
-        true => Failure::Refused(format!("{stream}: {why}")),
+        true => Failure::Refused(why),
         false => Failure::Unhealthy(why),
     })
 }
