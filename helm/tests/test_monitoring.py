@@ -39,7 +39,7 @@ def declared():
     single = re.compile(r'name: "(selvage_\w+)",\s*help: "(?:[^"\\]|\\.)*",\s*grows: (true|false)')
     found = {name: (kind, set()) for name, kind in PROCESS.items()}
     for folder in ("node", "edge", "origin"):
-        for path in (chart.ROOT / folder / "src").rglob("*.rs"):
+        for path in (chart.ROOT / folder).glob("**/src/**/*.rs"):
             for kind, name, labels in call.findall(path.read_text().split("#[cfg(test)]")[0]):
                 found[name] = (kind.rstrip("s"), set(re.findall(r'"(\w+)"', labels)))
             for name, grows in single.findall(path.read_text().split("#[cfg(test)]")[0]):
@@ -99,7 +99,7 @@ def test_declarations_of_metrics_are_found_in_the_sources():
     assert figures["selvage_build_info"] == ("gauge", {"role", "id", "version"})
     named = set()
     for folder in ("edge", "origin"):
-        for path in (chart.ROOT / folder / "src").rglob("*.rs"):
+        for path in (chart.ROOT / folder).glob("**/src/**/*.rs"):
             named |= set(re.findall(r'"(selvage_\w+)"', path.read_text()))
     counts = {f"{name}_count" for name, (kind, _) in figures.items() if kind == "histogram"}
     assert named <= set(figures) | counts

@@ -104,12 +104,15 @@ fn every_route_and_protocol_of_the_edge_is_in_the_matrix() {
             .map(|entry| entry.unwrap().path());
         let read = |path: std::path::PathBuf| match path.is_dir() {
             true => sources(&path),
-            false => vec![std::fs::read_to_string(path).unwrap()],
+            false if path.extension() == Some("rs".as_ref()) => {
+                vec![std::fs::read_to_string(path).unwrap()]
+            }
+            false => Vec::new(),
         };
         entries.flat_map(read).collect()
     }
     let mut found = BTreeSet::new();
-    for source in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../edge/src")) {
+    for source in sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../edge")) {
         let code = source.split("#[cfg(test)]\nmod tests").next().unwrap();
         for call in [".route(", ".nest(", ".fallback(", ".route_service("] {
             let first = |rest: &str| {

@@ -2,13 +2,12 @@
 
 use std::cell::Cell;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, decode, decode_recording, publish};
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, numbered, ports, stays, until};
+use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, numbered, ports, until};
 use serde_json::{Value, json};
 
 use super::{png_of, poster_file, query_of, texts, upload, view};
@@ -311,10 +310,7 @@ fn an_edge_of_the_previous_release_keeps_a_private_channel_closed() {
         recording(&link).status == 200
     });
     assert_eq!(recording("").status, 403);
-    let [stranger, guest] =
-        ["main", &format!("main?{link}")].map(|name| Viewer::play(old.addr, "live", name));
+    let guest = Viewer::play(old.addr, "live", &format!("main?{link}"));
     until("the link opens the stream", SOON, || guest.count() > 0);
-    stays("a stranger gets nothing", Duration::from_secs(1), || {
-        stranger.count() == 0
-    });
+    assert_eq!(view(old.addr, "/live/main.flv").status, 403);
 }

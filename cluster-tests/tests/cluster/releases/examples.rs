@@ -43,13 +43,14 @@ mod needs_system {
 
     /// The pages of the manual with examples, the beginning of each example, and a condition that holds after it.
     #[rustfmt::skip]
-    const EXAMPLES: [(&str, &str, &str); 7] = [
+    const EXAMPLES: [(&str, &str, &str); 8] = [
         ("client/web/README.md", "js\nimport", "video.currentTime > 0.5"),
         ("docs/web-client.md", "html\n<video", "video.currentTime > 0.5"),
         ("docs/web-client.md", "js\nconst stream", "(await fetch('/live/camera/index.m3u8')).ok"),
         ("docs/web-client.md", "js\nconst connection", "connection.connected"),
         ("docs/shared-objects.md", "html\n<script", "board.version > 0 && board.data.topic === 'Weaving'"),
-        ("docs/shared-objects.md", "js\nconst clicks", "clicks === 1 && board.data.clicks === 1"),
+        ("docs/web-client.md", "js\nconst room", "likes > 0 && room.data.topic === 'Weaving' && room.presence.length === 1"),
+        ("docs/shared-objects.md", "js\nconst best", "best === score && board.data.best === score"),
         ("docs/tutorial-counter.md", "html\n<!doctype", "output.textContent === '1' || void (window.clicked ??= button.onclick())"),
     ];
 
@@ -59,7 +60,7 @@ mod needs_system {
         document.body.innerHTML = "<video id=video muted></video><button></button><output></output>";
         const connection = new NetConnection();
         await connection.connect(`ws://${location.host}/live`);
-        const board = SharedObject.getRemote("board");
+        const [board, score] = [SharedObject.getRemote("board"), 7];
         await board.connect(connection);"#;
 
     /// The script of a code block, with the servers of the test. Its imports become dynamic, and stay checked by their use.

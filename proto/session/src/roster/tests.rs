@@ -439,7 +439,7 @@ fn fail_call(cause: Option<Cause>, description: &str) -> Option<String> {
 }
 
 #[test]
-fn the_code_decides_about_a_repetition_and_the_sentence_only_without_one() {
+fn the_code_decides_about_a_repetition_and_the_sentence_does_not() {
     for (cause, expected) in [
         (Cause::Unreachable, None),
         (Cause::Lost, None),
@@ -449,7 +449,7 @@ fn the_code_decides_about_a_repetition_and_the_sentence_only_without_one() {
     ] {
         let sentence = cause.description();
         assert_eq!(fail_call(Some(cause), "Other words.").as_deref(), expected);
-        assert_eq!(fail_call(None, sentence).as_deref(), expected);
+        assert_eq!(fail_call(None, sentence).as_deref(), Some("failed"));
         // A script may fail with the same sentence, as when it passes on the failure of another server.
         let of_script = fail_call(Some(Cause::Application), sentence);
         assert_eq!(of_script.as_deref(), Some("failed"));
