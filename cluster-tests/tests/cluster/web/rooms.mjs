@@ -45,7 +45,8 @@ async function joinTwo() {
 async function useReleased(amy, bob) {
   await Promise.all([amy, bob].flatMap(({ room }) => range(10).map(() => room.update("clicks", (count = 0) => count + 1))));
   for (const [at, { room }] of [amy, bob].entries()) {
-    const refused = new Promise((resolve) => room.addEventListener("sync", ({ changes }) => changes.forEach(({ status }) => status && resolve(status))));
+    // An edge of 0.4.0 may refuse the value after it has answered the batch, and `sync` then lacks the status.
+    const refused = new Promise((resolve) => room.addEventListener("netStatus", ({ info }) => info.level === "error" && resolve(info.code)));
     room.setProperty("large", "x".repeat(70_000));
     room.setProperty(`own${at}`, [at]);
     assert.equal(await refused, "SharedObject.NoWriteAccess");

@@ -200,6 +200,9 @@ impl ServerSession {
             );
             self.explain_object(&name, ObjectStatus::NoWriteAccess, &why);
         }
+        // The edge refuses at once, but the Raft log may answer the rest before a later refusal is sent. The client would then take
+        // the refused write for a lost race. Numbered requests keep their order, and a subscription must precede its writes.
+        let is_refusal_first = !self.objects.is_numbered && !asks.contains(&ObjectAsk::Use);
         let mut ask = |asks: Vec<ObjectAsk>, access| {
             if !asks.is_empty() {
                 self.out.event(Event::Object(Box::new(ObjectRequest {
@@ -212,12 +215,17 @@ impl ServerSession {
                 })));
             }
         };
-        ask(asks, access);
         let denied = ObjectAccess {
             write: false,
             ..access
         };
-        ask(refused, denied);
+        if is_refusal_first {
+            ask(refused, denied);
+            ask(asks, access);
+        } else {
+            ask(asks, access);
+            ask(refused, denied);
+        }
         Ok(true)
     }
 
