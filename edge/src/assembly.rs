@@ -19,6 +19,7 @@ use node::budget::Budget;
 use node::health::{Health, Server};
 use node::link::Mutual;
 use node::metrics::{Calls, Metrics};
+use node::origins::{Client, OriginList};
 use node::problems::{LastError, Problems};
 use node::reload::Followed;
 use node::resolve::{Addresses, Entry};
@@ -38,7 +39,6 @@ use crate::admin::status::Operators;
 use edge_access::{AccessError, Gate};
 use edge_cluster::apps::{self, Apps};
 use edge_cluster::cards::Cards;
-use edge_cluster::channels::{Channels, Dialling};
 use edge_cluster::leases;
 use edge_cluster::library::Library;
 use edge_cluster::{origins, streams};
@@ -96,7 +96,7 @@ pub struct Edge {
     operators: Operators,
     health: Health,
     metrics: Metrics,
-    calls: Calls,
+    client: Client,
     addresses: watch::Receiver<Addresses>,
     origins: origins::Origins,
     gate: Gate,
@@ -107,7 +107,6 @@ pub struct Edge {
     exchanges: Vec<Exchange>,
     rules: Vec<jobs::Rule>,
     problems: Problems,
-    channels: Channels,
     /// The configuration as its file has it now.
     current: watch::Sender<Arc<Config>>,
 }
@@ -208,21 +207,15 @@ impl Edge {
         )?;
         let mut routes = health.router().merge(metrics.router());
         let client_tls = link_tls.as_ref().map(|tls| tls.client.clone());
-        let (origins, addresses) = origins::Origins::follow(entries, &mut config.link, client_tls);
+        let (origins, addresses) =
+            origins::Origins::follow(entries, &mut config.link, client_tls.clone());
         let readers = Readers::new(&streams.0, config.play.join_age);
-        let console = config.http.console.then(|| {
-            let tls = link_tls.as_ref().map(|tls| tls.client.clone());
-            let link = (config.link.clone(), tls);
-            Console::new(&config.id, addresses.clone(), link, &gate, &readers)
-        });
         let calls = Calls::made(&metrics).naming(Some(origins.following().header()));
-        let dialling = Dialling {
-            settings: config.link.clone(),
-            tls: link_tls.as_ref().map(|tls| tls.client.clone()),
-            calls: calls.clone(),
-        };
-        let channels = Channels::new(dialling.clone(), addresses.clone());
-        let library = Library::new(dialling, addresses.clone(), &budget);
+        let client = Client::new(config.link.clone(), client_tls, calls);
+        let listed = OriginList::new(client.clone(), addresses.clone());
+        let console = (config.http.console)
+            .then(|| Console::new(&config.id, listed.clone(), &gate, &readers));
+        let library = Library::new(&listed, &budget);
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
         let tunnels = Tunnels::default();
@@ -251,7 +244,7 @@ impl Edge {
             segments: Lives::new(streams.0.clone()),
             recordings: Recordings::new(library.clone()),
             tunnels,
-            channels: http::ChannelPages::new(gate.clone(), Cards::new(channels.clone(), &budget)),
+            channels: http::ChannelPages::new(gate.clone(), Cards::new(listed.clone(), &budget)),
             console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
             page: http::PageSettings::load(&config.http)?,
@@ -270,7 +263,7 @@ impl Edge {
         let operators = Operators::new(id.clone(), drain.clone());
         let backend = Backend {
             operators: operators.clone(),
-            channels: channels.clone(),
+            origins: listed,
             library,
             problems: problems.clone(),
         };
@@ -298,11 +291,10 @@ impl Edge {
             operators,
             health,
             metrics,
-            calls,
+            client,
             link_tls,
             current: watch::Sender::new(Arc::new(config.clone())),
             problems,
-            channels,
             config,
             gate,
             budget,
@@ -446,13 +438,12 @@ impl Edge {
         };
         watched.watch(&self.config, &problems);
         let tokens = self.config.admin.watch_tokens(&problems);
-        let dialling = Dialling {
-            settings: self.config.link.clone(),
-            tls: self.link_tls.as_ref().map(|tls| tls.client.clone()),
-            calls: self.calls.clone(),
-        };
+        if let Some(tls) = &self.link_tls {
+            tls.watch();
+        }
         let (name, addresses) = (self.id.to_string(), self.addresses.clone());
-        let leases = leases::start(name.clone(), dialling.clone(), addresses.clone());
+        let listed = OriginList::new(self.client.clone(), addresses.clone());
+        let leases = leases::start(name.clone(), &listed);
         let recordings = self.web.recordings.clone();
         let parts = Parts::start(parts::Setup {
             id: self.id,
@@ -462,9 +453,8 @@ impl Edge {
             http,
             site,
             web: self.web,
-            link_tls: self.link_tls,
             metrics: self.metrics,
-            calls: self.calls,
+            client: self.client.clone(),
             health: self.health.clone(),
             addresses: self.addresses,
             origins: self.origins,
@@ -517,7 +507,7 @@ impl Edge {
         let (ready, stopped) = (health.clone(), stop.clone());
         let reports = problems
             .clone()
-            .report(watching::links(self.channels), stop.clone());
+            .report(watching::links(listed), stop.clone());
         reporting.spawn(node::task::boxed(async move {
             // Only then is its name its own.
             tokio::select! {
@@ -525,7 +515,7 @@ impl Edge {
                 () = stopped.draining() => {}
             }
         }));
-        let working = worker.run(dialling, following, addresses, rules, drain.clone());
+        let working = worker.run(self.client, following, addresses, rules, drain.clone());
         servers.spawn(node::task::boxed(async move {
             // Only then is its name its own.
             health.until_ready().await;

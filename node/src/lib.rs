@@ -15,7 +15,7 @@
 //!   Health ── bind ── announce::listening              /livez /readyz /startupz /metrics
 //!        │
 //!   link::Listener ── incoming ── link::server         gRPC for the other role
-//!   resolve::follow ── link::connect                   …and to it
+//!   resolve::follow ── origins::Client                 …and to it
 //!        │
 //!   drain.draining() ── drain.idle_within(grace) ── guard.shutdown()
 //! ```
@@ -42,6 +42,7 @@
 //! | [`descriptors`] | the limit of open files, and its division |
 //! | [`shutdown`] | draining, and waiting for the remaining work |
 //! | [`link`] | gRPC connections over TCP, TLS, Unix sockets and memory, and how they are re-established |
+//! | [`origins`] | the client for calls to origins, which knows the silent ones |
 //! | [`failure`] | errors that are only printed |
 //! | [`resolve`] | the addresses of the origins |
 //! | [`address`] | the address of a listener for other machines |
@@ -101,6 +102,7 @@ pub mod link;
 mod log_limit;
 pub mod metrics;
 pub mod moderation;
+pub mod origins;
 mod pem;
 pub mod private;
 pub mod problems;

@@ -28,7 +28,7 @@ use origin_config::{Cluster, Config};
 use origin_operators::Operators;
 use origin_raft as raft;
 use origin_raft::log::{Disk, Folder, Log, Owner, Recovered};
-use origin_raft::{AddressBook, Connector, Discovery, Leadership, RaftHandle, RaftTask, Times};
+use origin_raft::{AddressBook, Discovery, Leadership, RaftHandle, RaftTask, Times};
 use origin_service::fms::{self, Port};
 
 /// An origin whose listeners are bound, and that does not serve yet.
@@ -262,17 +262,15 @@ impl Origin {
             join,
             is_advertised: config.cluster.advertise.is_some(),
         };
-        let connector = Connector {
-            settings: config.link.clone(),
-            tls: tls.as_ref().map(|tls| tls.client.clone()),
-            calls: Calls::made(&metrics),
-        };
+        let client_tls = tls.as_ref().map(|tls| tls.client.clone());
+        let client =
+            node::origins::Client::new(config.link.clone(), client_tls, Calls::made(&metrics));
         let raft = RaftHandle::new(
             config.id.clone(),
             advertised(&config, &discovery.founders, grpc_addr),
             config.cluster.id(),
             AddressBook::new(discovery.founders.clone()),
-            connector,
+            client,
         );
         if let Some(mut addr) = grpc_addr.filter(|addr| addr.ip().is_unspecified()) {
             addr.set_ip(if addr.is_ipv4() {

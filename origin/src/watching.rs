@@ -198,10 +198,10 @@ pub(crate) fn links(raft: RaftHandle) -> Links {
         let raft = raft.clone();
         boxed(async move {
             let others = raft.others().await.into_iter();
-            let links = others.filter_map(|(name, channel)| {
-                let channel = channel?;
+            let links = others.map(|origin| {
+                let name = origin.name().to_owned();
                 let link: Link = Box::new(move |json| {
-                    let mut origin = OperateClient::new(channel.clone());
+                    let mut origin = OperateClient::new(origin.clone());
                     boxed(async move {
                         Some(
                             origin
@@ -213,7 +213,7 @@ pub(crate) fn links(raft: RaftHandle) -> Links {
                         )
                     })
                 });
-                Some((name, link))
+                (name, link)
             });
             links.collect()
         })

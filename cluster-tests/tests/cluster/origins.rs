@@ -8,4 +8,5 @@ mod rolling;
 mod scale;
 mod second_cluster;
 mod secret;
+mod unplugged;
 mod upgrade;

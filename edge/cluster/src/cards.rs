@@ -10,6 +10,7 @@ use api::channels::{CHANNELS_MAX, Card, Poster};
 use bytes::Bytes;
 use node::admin::ApiCall;
 use node::budget::Budget;
+use node::origins::OriginList;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -17,9 +18,8 @@ use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
-use super::channels::Channels;
 use super::library::cache;
-use super::operate::Origin;
+use super::operate::Chosen;
 use edge_config::limits::POSTERS_CACHE;
 
 /// How long a viewer's page waits for the texts.
@@ -37,7 +37,7 @@ const POSTER_FETCHES: usize = 2;
 /// See the [module](self).
 pub struct Cards {
     /// `None` only in tests.
-    origins: Option<Channels>,
+    origins: Option<OriginList>,
     known: Mutex<HashMap<ChannelName, Arc<tokio::sync::Mutex<Known>>>>,
     /// By [`Poster::id`].
     posters: Cache<String, Bytes, FileBytes>,
@@ -61,7 +61,7 @@ impl Weighter<String, Bytes> for FileBytes {
 }
 
 impl Cards {
-    pub fn new(origins: Channels, budget: &Budget) -> Self {
+    pub fn new(origins: OriginList, budget: &Budget) -> Self {
         Self::with(Some(origins), budget)
     }
 
@@ -70,7 +70,7 @@ impl Cards {
         Self::with(None, budget)
     }
 
-    fn with(origins: Option<Channels>, budget: &Budget) -> Self {
+    fn with(origins: Option<OriginList>, budget: &Budget) -> Self {
         Self {
             origins,
             known: Mutex::default(),
@@ -118,7 +118,7 @@ impl Cards {
     }
 
     async fn fetch(&self, name: &ChannelName, part: &str) -> Option<Value> {
-        let origin = Origin::choose(self.origins.as_ref()?);
+        let origin = Chosen::among(self.origins.as_ref()?);
         let call = ApiCall::get(&format!("/channels/{name}/{part}"));
         let reply = Box::pin(async { origin.await?.call(call).await }).await;
         reply.ok()?.value().ok()

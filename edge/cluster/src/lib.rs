@@ -6,7 +6,6 @@
 
 pub mod apps;
 pub mod cards;
-pub mod channels;
 pub mod jobs;
 pub mod leases;
 pub mod library;

@@ -16,14 +16,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::BytesMut;
-use fabric::v1::PieceQuery;
 use fabric::v1::recordings_client::RecordingsClient;
+use fabric::v1::{PieceData, PieceQuery};
 use model::{Epoch, StreamKey};
 use node::admin::{ApiCall, ApiReply};
 use node::budget::{Account, Budget, Short};
-use node::link::Address;
-use node::metrics::Timed;
-use node::resolve::Addresses;
+use node::origins::{Origin, OriginList, ask_any};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
@@ -32,11 +30,9 @@ use recording::sessions::{CACHED_FOR, Grouping, Session};
 use recording::{Content, Damage, Piece, Timeline};
 use relay::route::preference;
 use tokio::runtime::Runtime;
-use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use tonic::transport::Channel;
-use tonic::{Code, Status};
+use tonic::{Code, Status, Streaming};
 use tracing::{debug, warn};
 
 pub use self::files::Exported;
@@ -45,8 +41,7 @@ use self::kept::Pieces;
 pub use self::kept::{InUse, Loaded};
 use self::listing::Listing;
 use self::marks::KnownMarks;
-use super::channels::{Channels, Dialling};
-use super::operate::{self, CALL_TIMEOUT, Origin};
+use super::operate::{self, CALL_TIMEOUT, Chosen};
 use edge_config::limits::{CacheSize, RECORDINGS_KNOWN, TIMELINES_CACHE};
 use edge_observe::trace::Fault;
 
@@ -59,7 +54,7 @@ const PREPARING_PATIENCE: Duration = Duration::from_secs(20);
 /// How often the origin is asked meanwhile.
 const PREPARING_AGAIN: Duration = Duration::from_millis(200);
 
-/// How long a piece may take.
+/// How long an origin may take to begin sending a segment, and again to send all of it.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For how long an answer counts for others who ask.
@@ -198,7 +193,7 @@ struct Known {
 pub struct Library(Arc<Shelves>);
 
 struct Shelves {
-    channels: Channels,
+    origins: OriginList,
     /// Started with the first question.
     thread: OnceLock<Thread>,
     known: Mutex<HashMap<StreamKey, Arc<tokio::sync::Mutex<Option<Known>>>>>,
@@ -215,8 +210,6 @@ impl fmt::Debug for Library {
         f.debug_struct("Library").finish_non_exhaustive()
     }
 }
-
-type Client = RecordingsClient<Timed<Channel>>;
 
 /// The runtime of one thread. It may be dropped by any task.
 struct Thread(Option<Runtime>);
@@ -251,10 +244,10 @@ pub fn cache<K: Eq + Hash, V: Clone, W: Weighter<K, V> + Clone>(
 }
 
 impl Library {
-    /// Recordings of the origins at these addresses.
-    pub fn new(dialling: Dialling, addresses: watch::Receiver<Addresses>, budget: &Budget) -> Self {
+    /// The recordings of these origins.
+    pub fn new(origins: &OriginList, budget: &Budget) -> Self {
         Self(Arc::new(Shelves {
-            channels: Channels::new(dialling, addresses),
+            origins: origins.with_own_connections(),
             thread: OnceLock::new(),
             known: Mutex::default(),
             known_bytes: AtomicU64::new(0),
@@ -268,16 +261,10 @@ impl Library {
     /// A library without origins.
     #[cfg(any(test, feature = "testing"))]
     pub fn unreachable() -> Self {
-        let dialling = Dialling {
-            settings: node::link::Settings::default(),
-            tls: None,
-            calls: node::metrics::Calls::made(&node::metrics::Metrics::new("edge", "edge-0")),
-        };
-        Self::new(
-            dialling,
-            watch::channel(Addresses::default()).1,
-            &Budget::unlimited(),
-        )
+        let calls = node::metrics::Calls::made(&node::metrics::Metrics::new("edge", "edge-0"));
+        let client = node::origins::Client::new(node::link::Settings::default(), None, calls);
+        let addresses = tokio::sync::watch::channel(node::link::Addresses::default()).1;
+        Self::new(&OriginList::new(client, addresses), &Budget::unlimited())
     }
 
     /// The recording of a stream; an empty one if there is none.
@@ -396,7 +383,7 @@ impl Library {
         let (library, key) = (self.clone(), key.clone());
         self.run(async move {
             let call = ApiCall::new("DELETE", &target, "");
-            let delete = async { Origin::choose(&library.0.channels).await?.call(call).await };
+            let delete = async { Chosen::among(&library.0.origins).await?.call(call).await };
             let reply = operate::within(CALL_TIMEOUT, delete).await;
             library.forget(&key);
             reply
@@ -447,11 +434,11 @@ impl Library {
     }
 
     /// The origins, in an order that depends on the stream.
-    fn origins(&self, key: &StreamKey) -> Vec<Client> {
+    fn origins(&self, key: &StreamKey) -> Vec<Origin> {
         let text = key.to_string();
-        let mut channels = self.0.channels.all();
-        channels.sort_by_cached_key(|(address, _)| preference(&text, &address.to_string()));
-        channels.into_iter().map(client).collect()
+        let mut origins = self.0.origins.all();
+        origins.sort_by_cached_key(|origin| preference(&text, origin.name()));
+        origins
     }
 
     /// Loads a piece from the first origin with a file that can be read.
@@ -465,8 +452,19 @@ impl Library {
         if piece.bytes > FILE_BYTES_MAX {
             return Err(missing);
         }
-        for origin in self.origins(key) {
-            let read = tokio::time::timeout(PIECE_TIMEOUT, read(origin, key, piece)).await;
+        let query = PieceQuery {
+            key: Some(key.into()),
+            piece: piece.to_string(),
+            ..PieceQuery::default()
+        };
+        // Origins compete only until one responds, because the viewer has paid for one copy.
+        let mut responses = ask_any(self.origins(key), PIECE_TIMEOUT, |origin| {
+            let query = query.clone();
+            node::task::boxed(async move { client(origin).read(query).await })
+        });
+        while let Some(response) = responses.next().await {
+            let read = async { read(response?.into_inner(), piece).await };
+            let read = tokio::time::timeout(PIECE_TIMEOUT, read).await;
             let file = match read.unwrap_or_else(|_| Err(Status::deadline_exceeded("too slow"))) {
                 Ok(file) => file,
                 Err(status) if status.code() == Code::NotFound => continue,
@@ -490,17 +488,11 @@ impl Library {
     }
 }
 
-fn client((_, channel): (Address, Timed<Channel>)) -> Client {
-    RecordingsClient::new(channel).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
+fn client(origin: Origin) -> RecordingsClient<Origin> {
+    RecordingsClient::new(origin).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
 }
 
-async fn read(mut origin: Client, key: &StreamKey, piece: &Piece) -> Result<BytesMut, Status> {
-    let query = PieceQuery {
-        key: Some(key.into()),
-        piece: piece.to_string(),
-        ..PieceQuery::default()
-    };
-    let mut messages = origin.read(query).await?.into_inner();
+async fn read(mut messages: Streaming<PieceData>, piece: &Piece) -> Result<BytesMut, Status> {
     let mut file = BytesMut::with_capacity(usize::try_from(piece.bytes).unwrap_or_default());
     while let Some(message) = messages.message().await? {
         if (file.len() + message.data.len()) as u64 > piece.bytes {

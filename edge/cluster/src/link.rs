@@ -22,7 +22,6 @@ use futures_util::stream::BoxStream;
 use model::{EdgeId, Epoch, OriginId, RecordMode, StreamKey};
 use node::failure::{Failure, chain};
 use node::link::{Address, Backoff, Reconnect};
-use node::metrics::Calls;
 use node::resolve::Addresses;
 use node::telemetry::{Phase, SpanPlace};
 use parking_lot::Mutex;
@@ -278,12 +277,8 @@ pub struct LinkSetup {
     pub edge: EdgeId,
     /// Drawn once per process.
     pub incarnation: u64,
-    /// Windows and timeouts.
-    pub settings: node::link::Settings,
-    /// This edge's certificate, and the roots of the origins'.
-    pub tls: Option<node::link::ClientTls>,
-    /// Measures calls.
-    pub calls: Calls,
+    /// Connects to origins.
+    pub client: node::origins::Client,
     /// The load of the edge.
     pub load: watch::Receiver<v1::Load>,
     /// Learns which origin is at which address, and why a link fails.
@@ -327,7 +322,7 @@ pub async fn keep(
         link: "media",
         level: Level::WARN,
         backoff: BACKOFF,
-        timeout: setup.settings.connect_timeout + WELCOME_TIMEOUT,
+        timeout: setup.client.settings().connect_timeout + WELCOME_TIMEOUT,
     };
     let candidates = || {
         let listed = listed.borrow().get(&address).cloned();
@@ -389,10 +384,7 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
     let is_direct = direct.is_ok();
     let channel = match direct {
         Ok(incoming) => Ok(incoming),
-        Err(outgoing) => Err((
-            node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?,
-            outgoing,
-        )),
+        Err(outgoing) => Err((setup.client.dial(&address).await?, outgoing)),
     };
     // The span covers the greeting, not the life of the link.
     let span = info_span!("fabric.link", otel.kind = "client", edge = %setup.edge, %address);
@@ -401,8 +393,7 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
             Ok(incoming) => Box::pin(ReceiverStream::new(incoming)),
             Err((channel, outgoing)) => {
                 // On this link the edge learns of other logs, so it names none.
-                let calls = setup.calls.clone().naming(None);
-                let mut client = MediaClient::new(calls.timed(channel))
+                let mut client = MediaClient::new(channel.for_any_log())
                     .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
                     .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
                 let mut request = tonic::Request::new(ReceiverStream::new(outgoing));

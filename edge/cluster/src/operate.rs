@@ -7,11 +7,8 @@ use fabric::v1::operate_client::OperateClient;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use node::admin::{ApiCall, ApiReply, Content};
-use node::metrics::Timed;
+use node::origins::{Origin, OriginList};
 use tokio::time::Instant;
-use tonic::transport::Channel;
-
-use super::channels::Channels;
 
 /// How long origins may take to say whether they have a leader.
 const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -23,20 +20,18 @@ pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 pub const DEPLOY_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The origin that gets a request. No other one gets it, since a change without a response may have been made.
-pub struct Origin {
-    channel: Timed<Channel>,
-}
+pub struct Chosen(Origin);
 
-impl Origin {
+impl Chosen {
     /// The first origin that has a leader, or else any. A paused origin is not chosen: it would carry out the
     /// request when it wakes, and might delete a later recording.
-    pub async fn choose(channels: &Channels) -> Result<Self, Error> {
-        let ask = |(_, channel): (_, Timed<Channel>)| async move {
-            let mut client = OperateClient::new(channel.clone());
+    pub async fn among(origins: &OriginList) -> Result<Self, Error> {
+        let ask = |origin: Origin| async move {
+            let mut client = OperateClient::new(origin.clone());
             let reply = client.call(fabric::v1::ApiCall::default()).await.ok()?;
-            Some((Self { channel }, reply.get_ref().status == 200))
+            Some((Self(origin), reply.get_ref().status == 200))
         };
-        let mut asked: FuturesUnordered<_> = channels.all().into_iter().map(ask).collect();
+        let mut asked: FuturesUnordered<_> = origins.all().into_iter().map(ask).collect();
         let (until, mut any) = (Instant::now() + CHOICE_TIMEOUT, None);
         while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
             match answer {
@@ -55,8 +50,7 @@ impl Origin {
             body,
             may_export,
         } = call;
-        let mut client =
-            OperateClient::new(self.channel).max_decoding_message_size(api::MESSAGE_MAX);
+        let mut client = OperateClient::new(self.0).max_decoding_message_size(api::MESSAGE_MAX);
         let reply = client
             .call(fabric::v1::ApiCall {
                 method,

@@ -17,10 +17,8 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use model::{Class, Kind, StreamKey, VhostName};
-use node::link::{ClientTls, Settings};
-use node::resolve::Addresses;
+use node::origins::OriginList;
 use serde_json::{Value, json};
-use tokio::sync::watch;
 
 use self::cluster::{Live, Observer};
 pub use self::trials::Trials;
@@ -49,17 +47,10 @@ const PICTURE_TIMEOUT: Duration = Duration::from_secs(3);
 const PICTURE_CACHED: &str = "private, max-age=4";
 
 impl Console {
-    /// `tls` is for links to the origins at `addresses`.
-    pub fn new(
-        id: &str,
-        addresses: watch::Receiver<Addresses>,
-        (settings, tls): (Settings, Option<ClientTls>),
-        gate: &Gate,
-        readers: &Readers,
-    ) -> Self {
+    pub fn new(id: &str, origins: OriginList, gate: &Gate, readers: &Readers) -> Self {
         Self(Arc::new(Inner {
             id: id.to_owned(),
-            observer: Observer::new(addresses, settings, tls),
+            observer: Observer::new(origins),
             gate: gate.clone(),
             readers: readers.clone(),
             trials: OnceLock::new(),

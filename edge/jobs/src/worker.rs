@@ -16,6 +16,7 @@ use model::Backoff;
 use node::failure::Failure;
 use node::link::{Address, PerAddress, Reconnect};
 use node::metrics::{Metrics, level};
+use node::origins::Client;
 use node::resolve::Addresses;
 use node::shutdown::Drain;
 use node_lease::Leases;
@@ -33,7 +34,6 @@ use tracing::{Level, info, warn};
 use super::job::{Context, Job};
 use super::reloading::Configured;
 use super::{align, exchange, fallback, ffmpeg, opus, pull, push, transcode};
-use edge_cluster::channels::Dialling;
 use edge_cluster::origins::Following;
 
 const RECONNECT: Reconnect = Reconnect {
@@ -277,7 +277,7 @@ impl Worker {
     /// Runs until it is dropped. When `drain` starts it gives up its jobs, and goes on reporting what its viewers want.
     pub async fn run(
         mut self,
-        dialling: Dialling,
+        origins: Client,
         following: Following,
         addresses: watch::Receiver<Addresses>,
         mut rules: watch::Receiver<Configured>,
@@ -298,7 +298,7 @@ impl Worker {
         let mut links = PerAddress::new(addresses);
         let attend = |address, listed| {
             attend(
-                dialling.clone(),
+                origins.clone(),
                 following.clone(),
                 (address, listed),
                 reports.subscribe(),
@@ -526,23 +526,18 @@ async fn run(job: Arc<Job>) {
 
 /// Keeps a link to one origin while its address is listed.
 async fn attend(
-    dialling: Dialling,
+    origins: Client,
     following: Following,
     (address, listed): (Address, watch::Receiver<Addresses>),
     reports: watch::Receiver<Outgoing>,
     inbox: Inbox,
 ) {
-    let Dialling {
-        settings,
-        tls,
-        calls,
-    } = &dialling;
-    let (reports, inbox) = (&reports, &inbox);
+    let (origins, reports, inbox) = (&origins, &reports, &inbox);
     let (following, at) = (&following, &address);
     let connect = |address| async move {
-        let channel = node::link::dial(&address, settings, tls.as_ref()).await?;
-        let mut client = JobsClient::new(calls.timed(channel))
-            .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+        let channel = origins.dial(&address).await?;
+        let mut client =
+            JobsClient::new(channel).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
         let (mut reports, (out, outgoing)) = (reports.clone(), mpsc::channel(1));
         let first = reports.borrow_and_update().clone();
         out.send(first.encode(None)).await?;

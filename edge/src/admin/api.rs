@@ -9,19 +9,19 @@ use std::sync::Arc;
 use api::problems::Known;
 use api::{Error, Request, Whom};
 use node::admin::{Api, ApiCall, ApiReply};
+use node::origins::OriginList;
 
 use node::problems::Problems;
 
 use super::status::Operators;
-use edge_cluster::channels::Channels;
 use edge_cluster::library::Library;
-use edge_cluster::operate::{self, CALL_TIMEOUT, DEPLOY_TIMEOUT, Origin};
+use edge_cluster::operate::{self, CALL_TIMEOUT, Chosen, DEPLOY_TIMEOUT};
 
 /// The parts of an edge that the API uses. Clones are the same.
 #[derive(Clone)]
 pub(crate) struct Backend {
     pub(crate) operators: Operators,
-    pub(crate) channels: Channels,
+    pub(crate) origins: OriginList,
     pub(crate) library: Library,
     pub(crate) problems: Problems,
 }
@@ -86,6 +86,6 @@ impl Backend {
     }
 
     async fn pass_on(&self, call: ApiCall) -> Result<ApiReply, Error> {
-        Origin::choose(&self.channels).await?.call(call).await
+        Chosen::among(&self.origins).await?.call(call).await
     }
 }

@@ -13,6 +13,7 @@ use fabric::v1::{AccessChanged, AccessKey, AccessState, AccessWatch};
 use node::failure::Failure;
 use node::link::{Address, Backoff, Reconnect};
 use node::metrics::Timed;
+use node::origins::OriginList;
 use node::resolve::Addresses;
 use relay::route::preference;
 use tokio::sync::{Mutex, mpsc, watch};
@@ -87,43 +88,31 @@ impl Decisions {
     }
 
     /// Follows one of the origins at these addresses.
-    pub(crate) async fn run(self, mut addresses: watch::Receiver<Addresses>) {
-        loop {
-            let candidates = || {
-                let mut candidates: Vec<_> = addresses.borrow().iter().cloned().collect();
-                let edge = self.setup.edge.as_str();
-                candidates.sort_by_cached_key(|address| preference(edge, &address.to_string()));
-                candidates
-            };
-            RECONNECT
-                .run(
-                    candidates,
-                    |address| async {
-                        let foreign = self.setup.origins.following().until_foreign(&address);
-                        Ok((self.connect(address).await?, foreign))
-                    },
-                    |((client, states), foreign)| async {
-                        let ended = tokio::select! {
-                            ended = self.follow(client, states) => ended,
-                            why = foreign => Err(why),
-                        };
-                        self.gate.set_read_only(false);
-                        ended
-                    },
-                )
-                .await;
-            // No address is known.
-            if addresses.changed().await.is_err() {
-                return;
-            }
-        }
+    pub(crate) async fn run(self, addresses: watch::Receiver<Addresses>) {
+        OriginList::new(self.setup.client.clone(), addresses)
+            .follow_one(
+                RECONNECT,
+                |address| preference(self.setup.edge.as_str(), &address.to_string()),
+                |address| async {
+                    let foreign = self.setup.origins.following().until_foreign(&address);
+                    Ok((self.connect(address).await?, foreign))
+                },
+                |((client, states), foreign)| async {
+                    let ended = tokio::select! {
+                        ended = self.follow(client, states) => ended,
+                        why = foreign => Err(why),
+                    };
+                    self.gate.set_read_only(false);
+                    ended
+                },
+            )
+            .await;
     }
 
     async fn connect(&self, address: Address) -> Result<(Client, Streaming<AccessState>), Failure> {
-        let setup = &self.setup;
-        let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
-        let mut client = AccessClient::new(setup.calls.timed(channel))
-            .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+        let channel = self.setup.client.dial(&address).await?;
+        let mut client =
+            AccessClient::new(channel).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
         let have = self.known.lock().await.changed.unwrap_or_default();
         let states = client.watch(AccessWatch { have }).await?;
         Ok((client, states.into_inner()))

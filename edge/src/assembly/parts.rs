@@ -8,8 +8,7 @@ use std::time::Duration;
 use model::EdgeId;
 use node::config::Secret;
 use node::health::{Condition, Health};
-use node::link::Mutual;
-use node::metrics::{Calls, Metrics};
+use node::metrics::Metrics;
 use node::resolve::Addresses;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -66,10 +65,8 @@ pub(super) struct Setup {
     pub(super) http: Option<Routes>,
     pub(super) site: fabric::v1::EdgeSite,
     pub(super) web: Web,
-    pub(super) link_tls: Option<Mutual>,
     pub(super) metrics: Metrics,
-    /// Measures calls to origins.
-    pub(super) calls: Calls,
+    pub(super) client: node::origins::Client,
     pub(super) health: Health,
     pub(super) addresses: watch::Receiver<Addresses>,
     pub(super) origins: Origins,
@@ -118,9 +115,8 @@ impl Parts {
             http,
             site,
             web,
-            link_tls,
             metrics,
-            calls,
+            client,
             health,
             addresses,
             origins,
@@ -131,7 +127,8 @@ impl Parts {
             pass,
             door,
         } = setup;
-        let seed = seed();
+        // Seeds handshakes and session IDs, which are not secret.
+        let seed = node::random::nonzero();
         let count = config.shard_count();
         let tunnels = web.tunnels.clone();
         let (shards, inboxes): (Vec<_>, Vec<_>) = (0..count).map(shard::channel).unzip();
@@ -200,12 +197,7 @@ impl Parts {
         let link = LinkSetup {
             edge: id.clone(),
             incarnation: seed,
-            settings: config.link.clone(),
-            tls: link_tls.map(|tls| {
-                tls.watch();
-                tls.client
-            }),
-            calls,
+            client,
             load: reported,
             origins,
         };
@@ -525,14 +517,4 @@ async fn watch_origins(
 /// When this process began, in seconds since 1970.
 fn born() -> u32 {
     u32::try_from(node::clock::since_1970().as_secs()).unwrap_or(u32::MAX)
-}
-
-/// Differs between processes. It seeds handshakes and session IDs, which are not secret.
-fn seed() -> u64 {
-    use std::hash::{BuildHasher, Hasher};
-    let time = node::clock::since_1970().as_nanos();
-    let mut hasher = std::collections::hash_map::RandomState::new().build_hasher();
-    hasher.write_u128(time);
-    hasher.write_u32(std::process::id());
-    hasher.finish()
 }

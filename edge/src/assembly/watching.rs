@@ -5,6 +5,7 @@ use std::sync::Arc;
 use fabric::v1::ProblemMessage;
 use fabric::v1::operate_client::OperateClient;
 use node::health::{Health, Verdict};
+use node::origins::OriginList;
 use node::problems::{Link, Links, Problems};
 use node::reload::Followed;
 use node::task::boxed;
@@ -13,7 +14,6 @@ use problems::Code;
 use tokio::sync::watch;
 
 use edge_access::Gate;
-use edge_cluster::channels::Channels;
 use edge_cluster::origins::Following;
 use edge_cluster::streams;
 use edge_config::Config;
@@ -65,11 +65,12 @@ impl Watched {
 }
 
 /// The links on which the edge reports its problems.
-pub(super) fn links(channels: Channels) -> Links {
+pub(super) fn links(origins: OriginList) -> Links {
     Arc::new(move || {
-        let links = channels.all().into_iter().map(|(address, channel)| {
+        let links = origins.all().into_iter().map(|origin| {
+            let name = origin.name().to_owned();
             let link: Link = Box::new(move |json| {
-                let mut origin = OperateClient::new(channel.clone());
+                let mut origin = OperateClient::new(origin.clone());
                 boxed(async move {
                     Some(
                         origin
@@ -81,7 +82,7 @@ pub(super) fn links(channels: Channels) -> Links {
                     )
                 })
             });
-            (address.to_string(), link)
+            (name, link)
         });
         boxed(std::future::ready(links.collect()))
     })

@@ -121,6 +121,14 @@ pub struct Timed<S> {
     calls: Calls,
 }
 
+impl<S> Timed<S> {
+    /// The same client without [`Calls::LOG_HEADER`], so that origins of any Raft log accept its calls.
+    #[must_use]
+    pub fn for_any_log(self) -> Self {
+        self.calls.naming(None).timed(self.inner)
+    }
+}
+
 impl<S, A, B> Service<Request<A>> for Timed<S>
 where
     S: Service<Request<A>, Response = Response<B>>,

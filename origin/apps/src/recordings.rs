@@ -9,15 +9,14 @@ use std::time::{Duration, Instant};
 use fabric::convert;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::{RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery};
-use futures_util::future::join_all;
 use model::{AppInstance, StreamKey};
-use node::metrics::Timed;
+use node::origins::{Origin, ask_all};
+use node::task::boxed;
 use parking_lot::{Mutex, MutexGuard};
 use recording::Timeline;
 use recording::sessions::{Grouping, Marks};
 use tokio::sync::watch;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use origin_raft::RaftHandle;
 use origin_recorder::{Elsewhere, Order};
@@ -28,7 +27,7 @@ const PATIENCE: Duration = Duration::from_secs(3);
 /// How often origins are asked whether a recording is complete.
 const EVERY: Duration = Duration::from_millis(50);
 
-type Client = RecordingsClient<Timed<Channel>>;
+type Client = RecordingsClient<Origin>;
 
 /// Finds, orders and removes recordings.
 #[derive(Clone)]
@@ -121,25 +120,19 @@ impl Recordings {
         self.everywhere(is_recording).await.contains(&true)
     }
 
-    fn clients(&self) -> impl Iterator<Item = Client> {
-        Elsewhere::new(self.raft.clone())
-            .origins()
-            .filter_map(|address| {
-                let channel = self.raft.connector().channel(&address).ok()?;
-                Some(RecordingsClient::new(channel))
-            })
+    fn origins(&self) -> Vec<Origin> {
+        Elsewhere::new(self.raft.clone()).origins()
     }
 
-    /// Asks all origins. Those that do not answer have nothing.
-    async fn everywhere<T, F>(&self, ask: impl Fn(Client) -> F) -> Vec<T>
+    /// Asks all origins, and returns the successful answers.
+    async fn everywhere<T: Send, F>(&self, ask: impl Fn(Client) -> F) -> Vec<T>
     where
-        F: Future<Output = Result<T, Status>>,
+        F: Future<Output = Result<T, Status>> + Send,
     {
-        let asked = self
-            .clients()
-            .map(|client| tokio::time::timeout(PATIENCE, ask(client)));
-        let answers = join_all(asked).await;
-        answers.into_iter().filter_map(|it| it.ok()?.ok()).collect()
+        let answers = ask_all(self.origins(), PATIENCE, move |it| {
+            boxed(ask(Client::new(it)))
+        });
+        answers.await.into_iter().flat_map(|(_, it)| it).collect()
     }
 
     fn key(&self, name: &str) -> Option<StreamKey> {
@@ -238,14 +231,16 @@ impl Recordings {
 
     /// Returns whether an origin has confirmed it.
     async fn delete(&self, key: &StreamKey) -> bool {
-        let delete = |mut client: Client| {
+        let answers = ask_all(self.origins(), PATIENCE, |origin| {
+            // An open connection would deliver the call after a partition, when the stream may have a later recording.
+            let mut client = Client::new(origin.with_own_connection());
             let query = RecordingQuery {
                 key: Some(key.into()),
                 ..RecordingQuery::default()
             };
-            async move { client.delete(query).await }
-        };
-        !self.everywhere(delete).await.is_empty()
+            boxed(async move { client.delete(query).await })
+        });
+        answers.await.iter().any(|(_, it)| it.is_ok())
     }
 
     /// Removes the recordings that a pattern stands for. Returns whether there were any.

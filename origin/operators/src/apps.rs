@@ -36,8 +36,8 @@ impl Running {
     /// The reports of the origins that answer, with the lines after those that are known, and the names of the other origins.
     async fn reports(&self, known: &BTreeMap<String, u64>) -> (Vec<AppsReport>, Vec<String>) {
         let query = api::apps::query(known);
-        let others = self.others(REPORT_TIMEOUT, |channel| {
-            let mut origin = AppsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+        let others = self.others(REPORT_TIMEOUT, |origin| {
+            let mut origin = AppsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
             boxed(async move { origin.report(query).await })
         });
         let mut answers = others.await;
@@ -58,9 +58,9 @@ impl Running {
             name: app.clone(),
             ..AppReload::default()
         };
-        let others = self.others(CHANGE_TIMEOUT, |channel| {
+        let others = self.others(CHANGE_TIMEOUT, |origin| {
             let reload = reload.clone();
-            boxed(async move { AppsClient::new(channel).reload(reload).await })
+            boxed(async move { AppsClient::new(origin).reload(reload).await })
         });
         let (own, mut answers) =
             tokio::join!(self.apps.reload(Request::new(reload.clone())), others);
@@ -77,7 +77,7 @@ impl Running {
         Ok(json!({ "changed": changed }))
     }
 
-    /// Puts a version into the log, and waits until all origins know it. Without `files`, it goes back one version.
+    /// Puts a version into the log, and waits until all origins know it, except for silent ones. Without `files`, it goes back one version.
     pub(super) async fn deploy(&self, app: &str, files: Option<String>) -> Result<Value, Error> {
         let deployment = Request::new(AppDeployment {
             name: app.to_owned(),
@@ -87,9 +87,11 @@ impl Running {
         let until = Instant::now() + CHANGE_TIMEOUT;
         loop {
             let (reports, silent) = self.reports(&BTreeMap::new()).await;
-            let (answer, is_everywhere) =
+            let (answer, is_in_all_reports) =
                 api::apps::deployed(&reports, &silent, app, &deployed.get_ref().version);
-            if is_everywhere || Instant::now() >= until {
+            let mut awaited = self.raft.others().await;
+            awaited.retain(|it| !it.is_silent() && silent.iter().any(|name| name == it.name()));
+            if is_in_all_reports && awaited.is_empty() || Instant::now() >= until {
                 return Ok(answer);
             }
             tokio::time::sleep(SPREAD_AGAIN).await;

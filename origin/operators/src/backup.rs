@@ -102,10 +102,10 @@ impl Running {
     /// The streams of the catalog and of all stores, and the live ones: their first segment may not be stored yet.
     async fn stored_streams(&self, page: &Page) -> Result<Value, Error> {
         self.raft.barrier().await?;
-        let others = self.others(ORIGIN_TIMEOUT, |channel| {
+        let others = self.others(ORIGIN_TIMEOUT, |origin| {
             boxed(async move {
                 let mut origin =
-                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                    RecordingsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
                 let names = origin.names(RecordingNamesQuery {}).await?;
                 names.into_inner().try_collect::<Vec<_>>().await
             })
@@ -137,9 +137,8 @@ impl Running {
     /// Passes on a request that only this other origin can answer. An edge chooses an origin for each request.
     async fn ask_origin(&self, origin: &str, target: String) -> Result<ApiReply, Error> {
         let mut others = self.raft.others().await.into_iter();
-        let found = others.find(|(name, _)| name == origin);
-        let (_, channel) =
-            found.ok_or_else(|| Error::NotFound("there is no such origin".into()))?;
+        let found = others.find(|it| it.name() == origin);
+        let found = found.ok_or_else(|| Error::NotFound("there is no such origin".into()))?;
         let call = ApiCall {
             method: "GET".to_owned(),
             target,
@@ -147,8 +146,7 @@ impl Running {
             ..ApiCall::default()
         };
         let asked = async {
-            let mut client =
-                OperateClient::new(channel?).max_decoding_message_size(api::MESSAGE_MAX);
+            let mut client = OperateClient::new(found).max_decoding_message_size(api::MESSAGE_MAX);
             client.call(call).await.ok()
         };
         let reply = tokio::time::timeout(ORIGIN_TIMEOUT, asked).await;

@@ -40,10 +40,10 @@ impl Running {
 
     /// Asks every origin about every recording.
     async fn scan(&self) -> Result<Vec<RecordingSummary>, Error> {
-        let others = self.others(NAMES_TIMEOUT, |channel| {
+        let others = self.others(NAMES_TIMEOUT, |origin| {
             boxed(async move {
                 let mut origin =
-                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                    RecordingsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
                 origin
                     .names(RecordingNamesQuery {})
                     .await?
@@ -126,9 +126,9 @@ impl Running {
         )
         .await?;
         // They would learn it from the log a moment later, but the answer must show what they do.
-        self.others(LIST_TIMEOUT, |channel| {
+        self.others(LIST_TIMEOUT, |origin| {
             let orders = orders.clone();
-            boxed(async move { RecordingsClient::new(channel).order(orders).await })
+            boxed(async move { RecordingsClient::new(origin).order(orders).await })
         })
         .await;
         if let Some(why) = self.why_unrecordable(key).await.filter(|_| record) {
@@ -200,11 +200,11 @@ impl Running {
         mut query: RecordingQuery,
     ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
         (query.key, query.packed) = (Some(key.into()), true);
-        let others = self.others(LIST_TIMEOUT, |channel| {
+        let others = self.others(LIST_TIMEOUT, |origin| {
             let query = query.clone();
             boxed(async move {
                 let mut origin =
-                    RecordingsClient::new(channel).max_decoding_message_size(GRPC_MESSAGE_MAX);
+                    RecordingsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
                 let (mut messages, mut lists) =
                     (origin.list(query).await?.into_inner(), Vec::new());
                 while let Some(list) = messages.message().await? {

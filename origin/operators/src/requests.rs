@@ -149,9 +149,9 @@ impl Running {
     }
 
     pub(super) async fn nodes(&self) -> Result<Value, Error> {
-        let others = self.others(REPORT_TIMEOUT, |channel| {
+        let others = self.others(REPORT_TIMEOUT, |origin| {
             boxed(async move {
-                ClusterClient::new(channel)
+                ClusterClient::new(origin)
                     .status(StatusRequest::default())
                     .await
             })

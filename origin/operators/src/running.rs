@@ -8,13 +8,10 @@ use api::Error;
 use api::live::Edges;
 use api::problems::Known;
 use fabric::v1::session_question::Wanted;
-use futures_util::future::join_all;
-use node::metrics::Timed;
+use node::origins::{Call, Origin, ask_all};
 use node::problems::Problems;
-use node::task::Boxed;
 use tokio::sync::watch;
 use tonic::Status;
-use tonic::transport::Channel;
 
 use hub::Hub;
 use origin_apps::REPLICA_PREFIX;
@@ -22,7 +19,7 @@ use origin_raft::{DiskFault, Leadership, MemberState, RaftHandle};
 use origin_service as service;
 use origin_service::fms::Witnesses;
 
-/// How long another origin may take to report. One that is frozen delays an answer by this much.
+/// How long another origin may take to report. A frozen origin delays answers by this much until it is known to be silent.
 pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The same for a change.
@@ -90,22 +87,12 @@ impl Running {
     }
 
     /// Asks all other origins at the same time.
-    pub(super) async fn others<T>(
+    pub(super) async fn others<T: Send + 'static>(
         &self,
         timeout: Duration,
-        ask: impl Fn(Timed<Channel>) -> Boxed<'static, Result<T, Status>>,
+        ask: impl Fn(Origin) -> Call<'static, T>,
     ) -> Vec<(String, Result<T, Status>)> {
-        let others = self.raft.others().await.into_iter();
-        let asked = others.map(|(name, channel)| {
-            let asked = channel.map(&ask);
-            async move {
-                let answer = async { tokio::time::timeout(timeout, asked?).await.ok() }.await;
-                let silent = || Err(Status::unavailable(format!("{name} does not answer")));
-                let answer = answer.unwrap_or_else(silent);
-                (name, answer)
-            }
-        });
-        join_all(asked).await
+        ask_all(self.raft.others().await, timeout, ask).await
     }
 }
 

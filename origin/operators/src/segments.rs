@@ -13,6 +13,7 @@ use fabric::v1::{PieceData, PieceQuery};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use model::StreamKey;
+use node::origins::ask_any;
 use recording::Piece;
 use recording::limits::FILE_BYTES_MAX;
 use serde_json::Value;
@@ -53,15 +54,15 @@ impl Running {
         let (wanted, mut copies, mut failures) = (pieces::copies(others.len() + 1), 0, Vec::new());
         let others = others
             .into_iter()
-            .filter_map(|(name, channel)| Some((name, Some(channel?))));
-        for (name, channel) in std::iter::once((self.raft.name().to_owned(), None)).chain(others) {
+            .map(|origin| (origin.name().to_owned(), Some(origin)));
+        for (name, origin) in std::iter::once((self.raft.name().to_owned(), None)).chain(others) {
             // After the first copy, the catalog has the segment of an import.
             let details = match copies > 0 && piece.is_imported() {
                 true => Purpose::Copy.into(),
                 false => PieceQuery::from(position),
             };
             let stored = async {
-                let Some(channel) = channel else {
+                let Some(origin) = origin else {
                     return self
                         .recordings
                         .keep(key.clone(), piece, file.clone(), details)
@@ -70,7 +71,7 @@ impl Running {
                 let messages =
                     pieces::store(key, piece.to_string(), std::slice::from_ref(&file), details);
                 let messages = futures_util::stream::iter(messages);
-                RecordingsClient::new(channel)
+                RecordingsClient::new(origin)
                     .store(messages)
                     .await
                     .map(drop)
@@ -114,38 +115,29 @@ impl Running {
             piece: piece.to_string(),
             ..PieceQuery::default()
         };
-        let others = self
-            .raft
-            .others()
+        let most = piece.bytes.min(FILE_BYTES_MAX);
+        let mut others = ask_any(self.raft.others().await, SEGMENT_TIMEOUT, |origin| {
+            let query = query.clone();
+            node::task::boxed(async move {
+                let messages = RecordingsClient::new(origin).read(query).await?;
+                collect(messages.into_inner().boxed(), most).await
+            })
+        });
+        let own = tokio::time::timeout(SEGMENT_TIMEOUT, async {
+            let messages = self.recordings.read(Request::new(query)).await?;
+            collect(messages.into_inner(), most).await
+        });
+        let own = own
             .await
-            .into_iter()
-            .map(|(_, channel)| Some(channel));
-        let mut is_complete = true;
-        for other in std::iter::once(None).chain(others) {
-            let read = async {
-                let messages = match other {
-                    None => self
-                        .recordings
-                        .read(Request::new(query.clone()))
-                        .await?
-                        .into_inner(),
-                    Some(channel) => {
-                        let channel = channel.ok_or_else(|| Status::unavailable("no address"))?;
-                        RecordingsClient::new(channel)
-                            .read(query.clone())
-                            .await?
-                            .into_inner()
-                            .boxed()
-                    }
-                };
-                collect(messages, piece.bytes.min(FILE_BYTES_MAX)).await
-            };
-            match tokio::time::timeout(SEGMENT_TIMEOUT, read).await {
-                Ok(Ok(file)) if check_segment(&piece, &file).is_ok() => return Ok(file),
-                Ok(Ok(_)) => {}
-                Ok(Err(status)) if status.code() == Code::NotFound => {}
-                Ok(Err(_)) | Err(_) => is_complete = false,
+            .unwrap_or_else(|_| Err(Status::deadline_exceeded("too slow")));
+        let (mut next, mut is_complete) = (Some(own), true);
+        while let Some(answer) = next {
+            match answer {
+                Ok(file) if check_segment(&piece, &file).is_ok() => return Ok(file),
+                Ok(_) => {}
+                Err(status) => is_complete &= status.code() == Code::NotFound,
             }
+            next = others.next().await;
         }
         match is_complete {
             true => Err(Error::NotFound("no origin has this part".into())),

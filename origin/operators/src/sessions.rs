@@ -233,10 +233,10 @@ impl Running {
         };
         let until = Instant::now() + FOLLOW_TIMEOUT;
         while Instant::now() < until {
-            let answers = self.others(REPORT_TIMEOUT, |channel| {
+            let answers = self.others(REPORT_TIMEOUT, |origin| {
                 let query = query.clone();
                 boxed(async move {
-                    let lists = RecordingsClient::new(channel).list(query).await?;
+                    let lists = RecordingsClient::new(origin).list(query).await?;
                     lists.into_inner().message().await
                 })
             });

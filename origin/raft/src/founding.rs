@@ -265,7 +265,7 @@ async fn ask_all(discovery: &Discovery, me: NodeId, raft: &RaftHandle) -> Vec<An
 /// The status of the origin at this address, if it answers, is compatible, and is configured for the same cluster.
 pub async fn ask(address: &Address, raft: &RaftHandle) -> Option<ClusterStatus> {
     let asked = async {
-        let mut client = ClusterClient::new(raft.connector().connected(address).await?);
+        let mut client = ClusterClient::new(raft.client().dial(address).await?);
         Ok::<_, Failure>(client.status(StatusRequest::default()).await?)
     };
     let answer = tokio::time::timeout(ANSWER, asked).await.ok()?;
@@ -297,15 +297,13 @@ async fn join(
         Some(member) => member.node,
         None => {
             tracing::info!(%address, "asking to be added to the cluster");
-            let channel = raft.connector().channel(address);
-            let channel = channel.map_err(|error| Why::NotYet(error.to_string()))?;
             let request = AddRequest {
                 node: 0,
                 address: raft.address().to_owned(),
                 name: raft.name().to_owned(),
                 stamp,
             };
-            let mut client = ClusterClient::new(channel);
+            let mut client = ClusterClient::new(raft.client().origin(address));
             let added = tokio::time::timeout(ADDED, client.add(request)).await;
             let reply = added
                 .map_err(|_| Why::NotYet("timed out waiting to be added".into()))?

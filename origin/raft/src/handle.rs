@@ -12,13 +12,12 @@ use ledger::tables::Tables;
 use ledger::watchers::AttachId;
 use member::{Snapshot, State};
 use model::{LogIndex, NodeId, StreamKey};
-use node::metrics::Timed;
+use node::origins::{Client, Origin};
 use tokio::sync::{Mutex, Notify, broadcast, mpsc, oneshot, watch};
 use tonic::Status;
-use tonic::transport::Channel;
 
 use super::expulsion::REMOVED;
-use super::peers::{AddressBook, Connector};
+use super::peers::AddressBook;
 use super::queue::Queue;
 use super::rivals::Rivals;
 use super::storage::DiskFault;
@@ -178,7 +177,7 @@ struct Inner {
     /// The last digest and the entry it belongs to.
     digest: Mutex<Option<(LogIndex, u128)>>,
     book: AddressBook,
-    dial: Connector,
+    client: Client,
     rivals: Rivals,
     rooms_wanted: Notify,
 }
@@ -189,7 +188,7 @@ impl RaftHandle {
         address: String,
         cluster: u64,
         book: AddressBook,
-        dial: Connector,
+        client: Client,
     ) -> Self {
         Self(Arc::new(Inner {
             name,
@@ -204,7 +203,7 @@ impl RaftHandle {
             attachments: AtomicU64::new(1),
             digest: Mutex::new(None),
             book,
-            dial,
+            client,
             rivals: Rivals::default(),
             rooms_wanted: Notify::new(),
         }))
@@ -230,8 +229,8 @@ impl RaftHandle {
         &self.0.book
     }
 
-    pub fn connector(&self) -> &Connector {
-        &self.0.dial
+    pub fn client(&self) -> &Client {
+        &self.0.client
     }
 
     pub fn rivals(&self) -> &Rivals {
@@ -417,20 +416,15 @@ impl RaftHandle {
         Ok(status)
     }
 
-    /// The other members by name, each with a channel if its address is known.
-    pub async fn others(&self) -> Vec<(String, Option<Timed<Channel>>)> {
-        let Ok(status) = self.status(false).await else {
-            return Vec::new();
-        };
-        let channel = |node: u64| {
-            let address = self.addresses().find(NodeId(node.try_into().ok()?))?;
-            self.connector().channel(&address).ok()
-        };
-        let others = status
-            .members
-            .into_iter()
-            .filter(|it| it.node != status.node);
-        others.map(|it| (it.name, channel(it.node))).collect()
+    /// The other members, the silent ones last.
+    pub async fn others(&self) -> Vec<Origin> {
+        let status = self.status(false).await.unwrap_or_default();
+        let address = |node: u64| self.addresses().find(NodeId(node.try_into().ok()?));
+        let others = status.members.iter().filter(|it| it.node != status.node);
+        let others = others.map(|it| self.client().member(&it.name, address(it.node).as_ref()));
+        let mut others: Vec<_> = others.collect();
+        others.sort_by_cached_key(Origin::is_silent);
+        others
     }
 
     /// The current state, to read it on another thread.
@@ -483,17 +477,14 @@ mod tests {
 
     #[tokio::test]
     async fn an_origin_with_an_old_folder_was_not_removed() {
-        let dial = Connector {
-            settings: node::link::Settings::default(),
-            tls: None,
-            calls: node::metrics::Calls::made(&node::metrics::Metrics::new("origin", "origin-0")),
-        };
+        let calls = node::metrics::Calls::made(&node::metrics::Metrics::new("origin", "origin-0"));
+        let client = Client::new(node::link::Settings::default(), None, calls);
         let raft = RaftHandle::new(
             "origin-0".into(),
             String::new(),
             1,
             AddressBook::default(),
-            dial,
+            client,
         );
         let enter = |why: &str| {
             raft.enter(Stage::Removed {

@@ -55,7 +55,7 @@ pub use changes::unix_seconds;
 pub use commits::Commits;
 pub use founding::{Discovery, ask};
 pub use handle::{Change, Changed, Input, RaftHandle, Refused, Stage};
-pub use peers::{AddressBook, Connector};
+pub use peers::AddressBook;
 pub use queue::{Queue, QueueEnd};
 pub use storage::DiskFault;
 pub use tables::{Update, enable, enable_rooms, not_enabled};
@@ -330,8 +330,8 @@ impl RaftTask {
         };
         // The log has the address with which it became a member, which may be none.
         raft.addresses().set_reported(node, raft.address());
-        let (connector, addresses) = (raft.connector().clone(), raft.addresses().clone());
-        let peers = peers::Peers::new(local, connector, addresses, sent);
+        let (client, addresses) = (raft.client().clone(), raft.addresses().clone());
+        let peers = peers::Peers::new(local, client, addresses, sent);
         raft.enter(Stage::Running {
             node,
             stamp,

@@ -18,8 +18,9 @@ use fabric::v1::{RaftBatch, RaftHello, SnapshotHead, SnapshotPiece};
 use member::Snapshot;
 use model::NodeId;
 use node::failure::Failure;
-use node::link::{Address, Backoff, ClientTls, Mismatch, Reconnect, Settings};
-use node::metrics::{Calls, Timed};
+use node::link::{Address, Backoff, Reconnect};
+use node::metrics::Timed;
+use node::origins::Client;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
@@ -39,9 +40,6 @@ const WAITING_COUNT: usize = 8192;
 
 /// Pieces of a snapshot that are prepared while others are sent.
 const PIECES_AHEAD: usize = 8;
-
-/// How long an origin may take to show that its release is incompatible.
-const MISMATCH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Pauses before a stream is opened again. A peer that returns must be reached within an election
 /// timeout.
@@ -169,35 +167,6 @@ pub(crate) struct LocalOrigin {
     pub(crate) address: String,
 }
 
-/// How connections to other origins are made.
-#[derive(Clone)]
-pub struct Connector {
-    pub settings: Settings,
-    pub tls: Option<ClientTls>,
-    /// Measures the duration of calls.
-    pub calls: Calls,
-}
-
-impl Connector {
-    /// A channel that has connected to an origin of a compatible release.
-    pub async fn connected(&self, address: &Address) -> Result<Timed<Channel>, node::link::Error> {
-        let channel = node::link::dial(address, &self.settings, self.tls.as_ref()).await?;
-        Ok(self.calls.timed(channel))
-    }
-
-    /// Why the origin at this address is incompatible, if it answers in time and is.
-    pub async fn mismatch(&self, address: &Address) -> Option<Mismatch> {
-        let connected = tokio::time::timeout(MISMATCH_TIMEOUT, self.connected(address)).await;
-        connected.ok()?.err()?.mismatch()
-    }
-
-    /// A channel that connects when it is first used.
-    pub fn channel(&self, address: &Address) -> Result<Timed<Channel>, node::link::Error> {
-        let channel = node::link::connect_tls(address, &self.settings, self.tls.as_ref())?;
-        Ok(self.calls.timed(channel))
-    }
-}
-
 /// The result of sending a snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotSent {
@@ -210,7 +179,7 @@ pub(crate) struct SnapshotSent {
 /// The streams to all members of the cluster to which something was sent.
 pub(crate) struct Peers {
     local: LocalOrigin,
-    connector: Connector,
+    client: Client,
     addresses: AddressBook,
     streams: BTreeMap<NodeId, Peer>,
     sent: tokio::sync::mpsc::UnboundedSender<SnapshotSent>,
@@ -236,13 +205,13 @@ impl Drop for Peer {
 impl Peers {
     pub(crate) fn new(
         local: LocalOrigin,
-        connector: Connector,
+        client: Client,
         addresses: AddressBook,
         sent: tokio::sync::mpsc::UnboundedSender<SnapshotSent>,
     ) -> Self {
         Self {
             local,
-            connector,
+            client,
             addresses,
             streams: BTreeMap::new(),
             sent,
@@ -263,9 +232,9 @@ impl Peers {
         state: Arc<Snapshot>,
     ) {
         let hello = self.hello(to);
-        let (addresses, connector, sent) = (
+        let (addresses, client, sent) = (
             self.addresses.clone(),
-            self.connector.clone(),
+            self.client.clone(),
             self.sent.clone(),
         );
         let peer = self.peer(to);
@@ -277,7 +246,7 @@ impl Peers {
         peer.snapshot = Some(node::task::spawn(async move {
             tracing::info!(%to, index, "sending a snapshot");
             let delivered = match addresses.find(to) {
-                Some(address) => deliver(&connector, &address, hello, message, index, state).await,
+                Some(address) => deliver(&client, &address, hello, message, index, state).await,
                 None => Err(tonic::Status::unavailable("its address is unknown")),
             };
             if let Err(status) = &delivered {
@@ -316,7 +285,7 @@ impl Peers {
             let queue = Queue::new(WAITING_BYTES, WAITING_COUNT);
             let stream = keep_open(
                 self.addresses.clone(),
-                self.connector.clone(),
+                self.client.clone(),
                 to,
                 hello,
                 queue.clone(),
@@ -333,7 +302,7 @@ impl Peers {
 
 async fn keep_open(
     addresses: AddressBook,
-    connector: Connector,
+    client: Client,
     to: NodeId,
     hello: RaftHello,
     queue: Queue,
@@ -343,13 +312,13 @@ async fn keep_open(
         level: Level::INFO,
         backoff: BACKOFF,
         // The channel's own timeout is shorter, and its error is more precise.
-        timeout: connector.settings.connect_timeout * 2,
+        timeout: client.settings().connect_timeout * 2,
     };
     let connect = |to| {
-        let (addresses, connector, queue) = (&addresses, &connector, &queue);
+        let (addresses, client, queue) = (&addresses, &client, &queue);
         async move {
             let connected = match addresses.find(to) {
-                Some(address) => connector.connected(&address).await.map_err(Failure::from),
+                Some(address) => client.dial(&address).await.map_err(Failure::from),
                 None => Err("its address is unknown".into()),
             };
             connected.inspect_err(|_| queue.clear())
@@ -393,7 +362,7 @@ async fn exchange(channel: Timed<Channel>, hello: RaftHello, queue: Queue) -> Re
 }
 
 async fn deliver(
-    connector: &Connector,
+    client: &Client,
     address: &Address,
     hello: RaftHello,
     message: Bytes,
@@ -408,10 +377,7 @@ async fn deliver(
     let Ok(Ok((bytes, crc32c))) = measured else {
         return Err(tonic::Status::aborted("this origin is shutting down"));
     };
-    let channel = connector
-        .channel(address)
-        .map_err(|error| tonic::Status::unavailable(error.to_string()))?;
-    let mut client = RaftClient::new(channel);
+    let mut client = RaftClient::new(client.origin(address).with_own_connection());
     let head = SnapshotHead {
         hello: Some(hello),
         message,

@@ -269,9 +269,8 @@ impl RaftHandle {
     async fn incompatible_member(&self) -> Option<(String, Mismatch)> {
         let members = self.addresses().members().into_iter();
         let others = members.filter(|(_, name, _)| name != self.name());
-        let asked = others.map(async |(_, name, address)| {
-            Some((name, self.connector().mismatch(&address?).await?))
-        });
+        let asked = others
+            .map(async |(_, name, address)| Some((name, self.client().mismatch(&address?).await?)));
         join_all(asked).await.into_iter().flatten().next()
     }
 }

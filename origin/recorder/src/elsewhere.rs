@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::{PieceQuery, RecordingQuery};
-use futures_util::future::join_all;
 use model::{Epoch, StreamKey};
-use node::link::Address;
-use node::metrics::Timed;
+use node::origins::{Origin, ask_all, ask_any};
+use node::task::boxed;
 use recording::{Catalog, Piece, Timeline};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use origin_raft::RaftHandle;
@@ -29,13 +27,16 @@ impl Elsewhere {
         Self(raft)
     }
 
-    /// The addresses of all members.
-    pub fn origins(&self) -> impl Iterator<Item = Address> + use<> {
-        let (own, local) = (self.0.name().to_owned(), self.0.addresses().local());
-        let members = self.0.addresses().members().into_iter();
-        members.filter_map(move |(_, name, address)| {
-            address.or_else(|| local.clone().filter(|_| name == own))
-        })
+    /// All members whose address is known, the silent ones last.
+    pub fn origins(&self) -> Vec<Origin> {
+        let (raft, members) = (&self.0, self.0.addresses().members());
+        let origins = members.into_iter().filter_map(|(_, name, address)| {
+            let local = || raft.addresses().local().filter(|_| name == raft.name());
+            Some(raft.client().member(&name, Some(&address.or_else(local)?)))
+        });
+        let mut origins: Vec<_> = origins.collect();
+        origins.sort_by_cached_key(Origin::is_silent);
+        origins
     }
 
     /// The recording of a stream, without what only origins have that do not answer.
@@ -87,13 +88,9 @@ impl Elsewhere {
 
     /// The recording segments, and whether they are those of a VOD file.
     async fn lists(&self, key: &StreamKey, follows: bool) -> (Vec<Piece>, bool) {
-        let origins = self.origins();
-        let asked = origins.map(|address| {
-            let listed = self.list(address, key, follows);
-            async move { tokio::time::timeout(PATIENCE, listed).await }
-        });
-        let answers = join_all(asked).await.into_iter();
-        let (lists, files): (Vec<_>, Vec<_>) = answers.flatten().flatten().unzip();
+        let ask = |origin| boxed(Self::list(origin, key, follows));
+        let answers = ask_all(self.origins(), PATIENCE, ask).await.into_iter();
+        let (lists, files): (Vec<_>, Vec<_>) = answers.flat_map(|(_, it)| it).unzip();
         (lists.concat(), files.contains(&true))
     }
 
@@ -114,8 +111,8 @@ impl Elsewhere {
             ..RecordingQuery::default()
         };
         let asked = async {
-            let channel = self.0.connector().channel(&address).ok()?;
-            let lists = RecordingsClient::new(channel).list(query).await;
+            let origin = self.0.client().origin(&address);
+            let lists = RecordingsClient::new(origin).list(query).await;
             lists.ok()?.into_inner().message().await.ok()?
         };
         let list = tokio::time::timeout(PATIENCE, asked).await.ok().flatten();
@@ -130,9 +127,11 @@ impl Elsewhere {
     /// The file of a piece, from any origin that has it.
     pub async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Vec<u8>, Status> {
         let mut refused = Status::not_found("no origin has this piece");
-        for address in self.origins() {
-            let read = tokio::time::timeout(PIECE_PATIENCE, self.load(address, key, piece)).await;
-            match read.unwrap_or_else(|_| Err(Status::deadline_exceeded("too slow"))) {
+        let mut answers = ask_any(self.origins(), PIECE_PATIENCE, |origin| {
+            boxed(load(RecordingsClient::new(origin), key, piece))
+        });
+        while let Some(answer) = answers.next().await {
+            match answer {
                 Ok(file) => return Ok(file),
                 Err(status) if status.code() == Code::NotFound => {}
                 Err(status) => refused = status,
@@ -141,31 +140,17 @@ impl Elsewhere {
         Err(refused)
     }
 
-    async fn load(
-        &self,
-        address: Address,
-        key: &StreamKey,
-        piece: &Piece,
-    ) -> Result<Vec<u8>, Status> {
-        let channel = self.0.connector().channel(&address);
-        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
-        load(RecordingsClient::new(channel), key, piece).await
-    }
-
     async fn list(
-        &self,
-        address: Address,
+        origin: Origin,
         key: &StreamKey,
         follows: bool,
     ) -> Result<(Vec<Piece>, bool), Status> {
-        let channel = self.0.connector().channel(&address);
-        let channel = channel.map_err(|error| Status::unavailable(error.to_string()))?;
         let query = RecordingQuery {
             key: Some(key.into()),
             follows,
             ..RecordingQuery::default()
         };
-        let mut lists = RecordingsClient::new(channel)
+        let mut lists = RecordingsClient::new(origin)
             .list(query)
             .await?
             .into_inner();
@@ -185,7 +170,7 @@ impl Elsewhere {
 
 /// The file of a segment from one origin.
 pub(super) async fn load(
-    mut origin: RecordingsClient<Timed<Channel>>,
+    mut origin: RecordingsClient<Origin>,
     key: &StreamKey,
     piece: &Piece,
 ) -> Result<Vec<u8>, Status> {

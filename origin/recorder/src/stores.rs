@@ -14,13 +14,11 @@ use fabric::v1::{
 };
 use futures_util::future::join_all;
 use model::{NodeId, StreamKey};
-use node::link::Address;
-use node::metrics::Timed;
+use node::origins::{Client, Origin};
 use parking_lot::Mutex;
 use recording::repair::Store;
 use recording::{Piece, packed};
 use tonic::Status;
-use tonic::transport::Channel;
 
 use origin_raft::RaftHandle;
 
@@ -37,6 +35,8 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(super) struct Stores {
     raft: RaftHandle,
+    /// Copies of segments have connections of their own.
+    client: Client,
     known: Arc<Mutex<BTreeMap<NodeId, Peer>>>,
 }
 
@@ -49,7 +49,7 @@ pub(super) struct Peer {
     pub(super) health: Option<StoreHealth>,
     /// When it answered last, or became known.
     pub(super) seen: Instant,
-    link: Option<(Address, RecordingsClient<Timed<Channel>>)>,
+    origin: Origin,
 }
 
 /// The segments of a stream in the folder of another member.
@@ -61,8 +61,12 @@ pub(super) struct Inventory {
 
 impl Stores {
     pub(super) fn new(raft: RaftHandle) -> Self {
-        let known = Arc::default();
-        Self { raft, known }
+        let (client, known) = (raft.client().with_own_connections(), Arc::default());
+        Self {
+            raft,
+            client,
+            known,
+        }
     }
 
     /// The other members. `None` while this origin is not a member itself.
@@ -73,19 +77,15 @@ impl Stores {
         let mut known = self.known.lock();
         known.retain(|node, _| members.iter().any(|member| member.0 == *node));
         for (node, name, address) in members {
+            let origin = self.client.member(&name, address.as_ref());
             let peer = known.entry(node).or_insert_with(|| Peer {
                 node,
                 name,
                 health: None,
                 seen: Instant::now(),
-                link: None,
+                origin: origin.clone(),
             });
-            if peer.link.as_ref().map(|(known, _)| known) != address.as_ref() {
-                peer.link = address.and_then(|address| {
-                    let channel = self.raft.connector().channel(&address).ok()?;
-                    Some((address, RecordingsClient::new(channel)))
-                });
-            }
+            peer.origin = origin;
         }
         Some(known.values().cloned().collect())
     }
@@ -98,7 +98,7 @@ impl Stores {
     /// The same with the token of an audit. The result has the answers to this call, whatever others ask meanwhile.
     pub(super) async fn audit(&self, audit: u64) -> Option<Vec<Peer>> {
         let ask = async |mut peer: Peer| {
-            let asked = async { peer.client()?.health(StoreHealthQuery { audit }).await };
+            let asked = async { peer.client().health(StoreHealthQuery { audit }).await };
             let health = within(HEALTH_TIMEOUT, asked).await.ok();
             // Another origin may have its address by now.
             let health = health.map(tonic::Response::into_inner);
@@ -114,9 +114,8 @@ impl Stores {
 }
 
 impl Peer {
-    fn client(&self) -> Result<RecordingsClient<Timed<Channel>>, Status> {
-        let client = self.link.as_ref().map(|(_, client)| client.clone());
-        client.ok_or_else(|| Status::unavailable("its address is unknown"))
+    fn client(&self) -> RecordingsClient<Origin> {
+        RecordingsClient::new(self.origin.clone())
     }
 
     pub(super) fn evicted_before_ms(&self) -> u64 {
@@ -146,7 +145,7 @@ impl Peer {
             packed::unpack(list).ok_or_else(|| Status::internal("the list is damaged"))
         };
         within(LIST_TIMEOUT, async {
-            let mut lists = self.client()?.inventory(query).await?.into_inner();
+            let mut lists = self.client().inventory(query).await?.into_inner();
             let mut all = Inventory::default();
             while let Some(list) = lists.message().await? {
                 all.offered.extend(unpack(&list.packed)?);
@@ -162,7 +161,7 @@ impl Peer {
     /// The digests of its folder, by the hash of the stream.
     pub(super) async fn digests(&self) -> Result<HashMap<u64, u64>, Status> {
         within(LIST_TIMEOUT, async {
-            let messages = self.client()?.digests(RecordingNamesQuery {}).await?;
+            let messages = self.client().digests(RecordingNamesQuery {}).await?;
             let (mut messages, mut all) = (messages.into_inner(), HashMap::new());
             while let Some(some) = messages.message().await? {
                 all.extend(some.streams.into_iter().zip(some.hashes));
@@ -174,13 +173,13 @@ impl Peer {
 
     pub(super) async fn evacuate(&self, nodes: &[u64]) -> Result<Evacuated, Status> {
         let nodes = nodes.to_vec();
-        let asked = async { self.client()?.evacuate(Evacuation { nodes }).await };
+        let asked = async { self.client().evacuate(Evacuation { nodes }).await };
         Ok(within(HEALTH_TIMEOUT, asked).await?.into_inner())
     }
 
     /// Its copy of a segment.
     pub(super) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Status> {
-        let read = async { super::elsewhere::load(self.client()?, key, piece).await };
+        let read = super::elsewhere::load(self.client(), key, piece);
         within(COPY_TIMEOUT, read).await.map(Bytes::from)
     }
 
@@ -193,7 +192,7 @@ impl Peer {
     ) -> Result<(), Status> {
         let messages = pieces::store(key, piece.to_string(), data, details);
         let messages = futures_util::stream::iter(messages);
-        let stored = async { self.client()?.store(messages).await };
+        let stored = async { self.client().store(messages).await };
         within(COPY_TIMEOUT, stored).await.map(drop)
     }
 }

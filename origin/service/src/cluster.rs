@@ -154,7 +154,7 @@ impl Cluster for Service {
         }
         // The caller may be a command, so its own release says nothing about the new origin.
         if let Ok(address) = add.address.parse()
-            && let Some(mismatch) = self.raft.connector().mismatch(&address).await
+            && let Some(mismatch) = self.raft.client().mismatch(&address).await
         {
             return Err(Status::failed_precondition(mismatch.to_string()));
         }

@@ -51,7 +51,7 @@ impl Service {
         let Some(Address::Tcp(address)) = address else {
             return Err(Status::not_found("no other member has this name"));
         };
-        let wait = self.raft.connector().settings.connect_timeout;
+        let wait = self.raft.client().settings().connect_timeout;
         let tcp = timeout(wait, TcpStream::connect(address)).await;
         let tcp = tcp.map_err(|_| Status::unavailable("the member does not answer"))??;
         tcp.set_nodelay(true)?;

@@ -3,16 +3,15 @@
 //! A forwarded request is marked in its metadata, so that two origins that take each other for the leader do not
 //! forward in a loop.
 
-use node::metrics::Timed;
+use node::origins::Origin;
 use tonic::metadata::{MetadataMap, MetadataValue};
-use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use origin_raft::{RaftHandle, Refused};
 
 const FORWARDED: &str = "selvage-handed-on";
 
-/// A channel to the leader, for a change that was refused here.
+/// The leader, for a change that was refused here.
 ///
 /// # Errors
 /// The change was refused for another reason, or was forwarded before.
@@ -20,7 +19,7 @@ pub(super) fn leader(
     raft: &RaftHandle,
     refused: Refused,
     came: &MetadataMap,
-) -> Result<Timed<Channel>, Status> {
+) -> Result<Origin, Status> {
     match refused {
         Refused::Status(status) => Err(status),
         Refused::Leads(leader) if is_forwarded(came) => {
@@ -30,8 +29,7 @@ pub(super) fn leader(
             let address = raft.addresses().find(leader).ok_or_else(|| {
                 Status::unavailable(format!("node {leader} leads, but its address is unknown"))
             })?;
-            let channel = raft.connector().channel(&address);
-            channel.map_err(|error| Status::unavailable(error.to_string()))
+            Ok(raft.client().origin(&address))
         }
     }
 }

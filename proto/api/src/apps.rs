@@ -29,7 +29,7 @@ pub fn without_known(mut report: AppsReport, known: &BTreeMap<String, u64>) -> A
     report
 }
 
-/// The answer to a deployment, and whether all origins have its version. `silent` are those without a report.
+/// The answer to a deployment, and whether all reports have its version. `silent` are the origins without a report.
 #[must_use]
 pub fn deployed(
     reports: &[AppsReport],
@@ -48,10 +48,7 @@ pub fn deployed(
     have.sort();
     lack.sort();
     let answer = json!({ "version": version, "origins": have, "without": lack });
-    (
-        with_silent(answer, silent),
-        lack.is_empty() && silent.is_empty(),
-    )
+    (with_silent(answer, silent), lack.is_empty())
 }
 
 /// The applications of these origins, and their instances. `silent` are the origins without a report.

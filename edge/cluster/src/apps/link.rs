@@ -284,8 +284,8 @@ struct Connected {
 
 async fn connect(shared: &Shared, address: Address) -> Result<Connected, Failure> {
     let setup = &shared.setup;
-    let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
-    let mut client = AppsClient::new(setup.calls.timed(channel))
+    let channel = setup.client.dial(&address).await?;
+    let mut client = AppsClient::new(channel)
         .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
         .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
     let id = LinkId(shared.numbers.fetch_add(1, Ordering::Relaxed));

@@ -8,13 +8,14 @@ use fabric::v1::{CatalogRow, RecordingList, RecordingQuery};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use model::StreamKey;
+use node::origins::Origin;
 use recording::limits::PIECE_MS_MAX;
 use recording::{Catalog, Piece, Timeline, packed};
 use tokio::time::Instant;
 use tonic::Status;
 use tracing::debug;
 
-use super::{Audience, Client, Found, Library, PATIENCE};
+use super::{Audience, Found, Library, PATIENCE, client};
 
 /// How long other origins may take once the answers have what the catalog lists.
 pub(super) const OTHERS_TIMEOUT: Duration = Duration::from_millis(250);
@@ -300,10 +301,10 @@ impl Answers {
 }
 
 pub(super) async fn list(
-    mut origin: Client,
+    origin: Origin,
     query: RecordingQuery,
 ) -> Result<Vec<RecordingList>, Status> {
-    let mut messages = origin.list(query).await?.into_inner();
+    let mut messages = client(origin).list(query).await?.into_inner();
     let mut lists = Vec::new();
     while let Some(list) = messages.message().await? {
         lists.push(list);

@@ -176,15 +176,13 @@ async fn ask_all(
 async fn ask(setup: &LinkSetup, address: &Address) -> Result<NameCheck, Failure> {
     let settings = Settings {
         connect_timeout: ANSWER_TIME,
-        ..setup.settings.clone()
+        ..setup.client.settings().clone()
     };
-    let channel = node::link::dial(address, &settings, setup.tls.as_ref()).await?;
+    let channel = setup.client.dial_with(address, &settings).await?;
     let greeting = Greeting {
         edge: setup.edge.to_string(),
         incarnation: setup.incarnation,
     };
-    let asked = PeersClient::new(setup.calls.timed(channel))
-        .check_name(greeting)
-        .await;
+    let asked = PeersClient::new(channel).check_name(greeting).await;
     Ok(asked?.into_inner())
 }

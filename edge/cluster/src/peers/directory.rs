@@ -100,10 +100,10 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Connection, Fail
         ping_interval: PING.0,
         ping_timeout: PING.1,
         connect_timeout: ACCEPT_TIMEOUT,
-        ..setup.settings.clone()
+        ..setup.client.settings().clone()
     };
-    let channel = node::link::dial(&address, &settings, setup.tls.as_ref()).await?;
-    let mut client = PeersClient::new(setup.calls.timed(channel))
+    let channel = setup.client.dial_with(&address, &settings).await?;
+    let mut client = PeersClient::new(channel)
         .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
         .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
     let (out, outgoing) = mpsc::channel(OUT_QUEUE);

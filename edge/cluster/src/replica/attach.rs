@@ -10,6 +10,7 @@ use fabric::limits::{LEDGER_BATCH_BYTES, LEDGER_MESSAGES_MAX};
 use fabric::v1::{self, shared_client::SharedClient};
 use node::failure::Failure;
 use node::link::{Address, Backoff, Reconnect, Settings};
+use node::origins::OriginList;
 use node::resolve::Addresses;
 use relay::route::preference;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -177,28 +178,17 @@ async fn room(out: Option<&mpsc::Sender<v1::ToLedger>>) {
 
 async fn keep(
     setup: LinkSetup,
-    mut addresses: watch::Receiver<Addresses>,
+    addresses: watch::Receiver<Addresses>,
     events: mpsc::Sender<Event>,
 ) {
-    loop {
-        let candidates = || {
-            let mut candidates: Vec<_> = addresses.borrow().iter().cloned().collect();
-            let edge = setup.edge.as_str();
-            candidates.sort_by_cached_key(|address| preference(edge, &address.to_string()));
-            candidates
-        };
-        RECONNECT
-            .run(
-                candidates,
-                |address| connect(&setup, address),
-                |stream| serve(stream, &events),
-            )
-            .await;
-        // No address is known.
-        if addresses.changed().await.is_err() {
-            return;
-        }
-    }
+    OriginList::new(setup.client.clone(), addresses)
+        .follow_one(
+            RECONNECT,
+            |address| preference(setup.edge.as_str(), &address.to_string()),
+            |address| connect(&setup, address),
+            |stream| serve(stream, &events),
+        )
+        .await;
 }
 
 async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure> {
@@ -208,11 +198,11 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure>
         connect_timeout: ACCEPT_TIMEOUT,
         // Any origin will do, and one that could carry a detour is reachable itself.
         detour: None,
-        ..setup.settings.clone()
+        ..setup.client.settings().clone()
     };
     let foreign = Box::pin(setup.origins.following().until_foreign(&address));
-    let channel = node::link::dial(&address, &settings, setup.tls.as_ref()).await?;
-    let mut client = SharedClient::new(setup.calls.timed(channel))
+    let channel = setup.client.dial_with(&address, &settings).await?;
+    let mut client = SharedClient::new(channel)
         .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
         .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
     let (out, outgoing) = mpsc::channel(OUT_QUEUE);
@@ -322,12 +312,11 @@ mod tests {
     }
 
     fn setup(tls: Option<ClientTls>) -> LinkSetup {
+        let calls = node::metrics::Calls::made(&node::metrics::Metrics::new("edge", "edge-0"));
         LinkSetup {
             edge: model::EdgeId::new("edge-0").unwrap(),
             incarnation: 1,
-            settings: Settings::default(),
-            tls,
-            calls: node::metrics::Calls::made(&node::metrics::Metrics::new("edge", "edge-0")),
+            client: node::origins::Client::new(Settings::default(), tls, calls),
             load: watch::channel(fabric::v1::Load::default()).1,
             origins: crate::origins::Origins::default(),
         }

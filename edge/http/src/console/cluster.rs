@@ -7,24 +7,18 @@ use std::time::Duration;
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::{Audience, ClusterStatus, Load, StatusRequest};
 use model::{FourCc, StreamKey};
-use node::link::{Address, ClientTls, Settings};
-use node::resolve::Addresses;
-use tokio::sync::{Mutex, watch};
-use tokio::task::JoinSet;
+use node::origins::{OriginList, ask_all};
+use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 
 /// Asks all origins, once for all visitors.
 pub(super) struct Observer {
-    addresses: watch::Receiver<Addresses>,
-    settings: Settings,
-    tls: Option<ClientTls>,
+    origins: OriginList,
     state: Mutex<State>,
 }
 
 #[derive(Default)]
 struct State {
-    clients: BTreeMap<Address, ClusterClient<Channel>>,
     meters: HashMap<StreamKey, Meter>,
     seen: Option<(Instant, Arc<Cluster>)>,
 }
@@ -67,15 +61,9 @@ const FRESH: Duration = Duration::from_secs(1);
 const PATIENCE: Duration = Duration::from_secs(1);
 
 impl Observer {
-    pub(super) fn new(
-        addresses: watch::Receiver<Addresses>,
-        settings: Settings,
-        tls: Option<ClientTls>,
-    ) -> Self {
+    pub(super) fn new(origins: OriginList) -> Self {
         Self {
-            addresses,
-            settings,
-            tls,
+            origins,
             state: Mutex::default(),
         }
     }
@@ -88,7 +76,7 @@ impl Observer {
         {
             return cluster.clone();
         }
-        let mut cluster = Cluster::of(self.ask(&mut state.clients).await);
+        let mut cluster = Cluster::of(self.ask().await);
         if let (true, Some((_, before))) = (cluster.origins.is_empty(), &state.seen) {
             // None answers, but they are still the members.
             let silent = before.origins.iter().cloned();
@@ -106,35 +94,17 @@ impl Observer {
     }
 
     /// Asks all origins at once.
-    async fn ask(
-        &self,
-        clients: &mut BTreeMap<Address, ClusterClient<Channel>>,
-    ) -> Vec<ClusterStatus> {
-        let addresses = self.addresses.borrow().clone();
-        clients.retain(|address, _| addresses.contains(address));
-        let mut asked = JoinSet::new();
-        for address in addresses.iter() {
-            if !clients.contains_key(address) {
-                let channel = node::link::connect_tls(address, &self.settings, self.tls.as_ref());
-                // The links to origins report wrong addresses.
-                let Ok(channel) = channel else { continue };
-                let client =
-                    ClusterClient::new(channel).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
-                clients.insert(address.clone(), client);
-            }
-            let Some(mut client) = clients.get(address).cloned() else {
-                continue;
+    async fn ask(&self) -> Vec<ClusterStatus> {
+        let answers = ask_all(self.origins.all(), PATIENCE, |origin| {
+            let mut client =
+                ClusterClient::new(origin).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+            let request = StatusRequest {
+                live: true,
+                ..StatusRequest::default()
             };
-            asked.spawn(node::task::boxed(async move {
-                let request = StatusRequest {
-                    live: true,
-                    ..StatusRequest::default()
-                };
-                let answer = tokio::time::timeout(PATIENCE, client.status(request)).await;
-                Some(answer.ok()?.ok()?.into_inner())
-            }));
-        }
-        asked.join_all().await.into_iter().flatten().collect()
+            node::task::boxed(async move { Ok(client.status(request).await?.into_inner()) })
+        });
+        answers.await.into_iter().flat_map(|(_, it)| it).collect()
     }
 }
 

@@ -149,8 +149,8 @@ impl Passage {
     }
 
     async fn connect(&self, setup: &LinkSetup, address: Address) -> Result<Link, Failure> {
-        let channel = node::link::dial(&address, &setup.settings, setup.tls.as_ref()).await?;
-        let mut client = TunnelsClient::new(channel)
+        let channel = setup.client.dial(&address).await?;
+        let mut client = TunnelsClient::new(channel.for_any_log())
             .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
             .max_encoding_message_size(fabric::GRPC_MESSAGE_MAX);
         let (out, outgoing) = mpsc::channel(OUT_QUEUE);

@@ -115,12 +115,13 @@ impl Recordings {
             is_last: segment.is_last,
             ..PieceQuery::default()
         };
-        let store = |mut origin: Client| {
+        let store = |origin| {
+            let mut origin = Client::new(origin);
             let name = finished.piece.to_string();
             let messages = pieces::store(key, name, &finished.data, details.clone());
             async move { origin.store(futures_util::stream::iter(messages)).await }
         };
-        pieces::store_copies(self.clients().collect(), PATIENCE, store)
+        pieces::store_copies(self.origins(), PATIENCE, store)
             .await
             .map(drop)
     }

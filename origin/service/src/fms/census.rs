@@ -10,11 +10,12 @@ use fabric::v1::{
     AppLine, AppsQuery, AppsReport, EdgeAnswer, EdgeQuestion, InstanceFigures, InstanceState,
     Machine, ScriptFigures,
 };
-use futures_util::future::join_all;
 use model::AppInstance;
-use node::metrics::{Metrics, Timed};
+use node::metrics::Metrics;
+use node::origins::{Call, Origin, ask_all};
+use node::task::boxed;
 use parking_lot::Mutex;
-use tonic::transport::Channel;
+use tonic::Status;
 
 use super::witnesses::Witnesses;
 use hub::Hub;
@@ -22,10 +23,7 @@ use origin_apps::Apps;
 use origin_raft::RaftHandle;
 
 /// How long origins may take.
-pub(super) const PATIENCE: Duration = Duration::from_secs(3);
-
-/// Calls to another origin.
-pub(super) type Client = AppsClient<Timed<Channel>>;
+const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Knows whom to ask. Clones are the same.
 #[derive(Clone)]
@@ -165,31 +163,34 @@ impl Cluster {
         before
     }
 
-    /// The other origins, by name.
-    pub(super) async fn others(&self) -> Vec<(String, Option<Client>)> {
-        let client =
-            |channel| AppsClient::new(channel).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
-        let others = self.0.raft.others().await.into_iter();
-        others
-            .map(|(name, channel)| (name, channel.map(client)))
-            .collect()
+    /// Calls all other origins. `ask` gets each one's name.
+    pub(super) async fn ask_others<T: Send + 'static>(
+        &self,
+        ask: impl Fn(&str, AppsClient<Origin>) -> Call<'static, T>,
+    ) -> Vec<(String, Result<T, Status>)> {
+        let answers = ask_all(self.0.raft.others().await, PATIENCE, move |origin| {
+            let client = AppsClient::new(origin.clone());
+            ask(
+                origin.name(),
+                client.max_decoding_message_size(fabric::GRPC_MESSAGE_MAX),
+            )
+        });
+        answers.await
     }
 
     /// What scripts have said since the last question; `last` has the newest line of each origin.
     pub(super) async fn lines(&self, last: &mut BTreeMap<String, u64>) -> Vec<AppLine> {
         let after = |origin: &str| last.get(origin).copied().unwrap_or_default();
         let own = self.0.apps.report(after(self.0.apps.origin()));
-        let ask = |(name, client): (String, Option<Client>)| {
+        let others = self.ask_others(|name, mut client| {
             let query = AppsQuery {
-                after: after(&name),
+                after: after(name),
                 metrics: false,
             };
-            async move { client?.report(query).await.ok() }
-        };
-        let others = join_all(self.others().await.into_iter().map(ask));
-        // Those that do not answer now are asked again.
-        let others = tokio::time::timeout(PATIENCE, others).await;
-        let others = others.unwrap_or_default().into_iter().flatten();
+            boxed(async move { client.report(query).await })
+        });
+        // An origin that does not answer keeps its position, so its lines follow later.
+        let others = others.await.into_iter().flat_map(|(_, it)| it);
         let reports = std::iter::once(own).chain(others.map(tonic::Response::into_inner));
         let mut lines = Vec::new();
         for report in reports {
@@ -201,22 +202,17 @@ impl Cluster {
 
     /// The reports of the other origins, and the names of those without one.
     async fn reports(&self) -> (Vec<AppsReport>, Vec<String>) {
-        let ask = |(name, client): (String, Option<Client>)| async move {
-            let query = AppsQuery {
-                after: u64::MAX,
-                metrics: true,
-            };
-            let report = async { client?.report(query).await.ok() };
-            match tokio::time::timeout(PATIENCE, report).await {
-                Ok(Some(report)) => Ok(report.into_inner()),
-                Ok(None) | Err(_) => Err(name),
-            }
+        let query = AppsQuery {
+            after: u64::MAX,
+            metrics: true,
         };
+        let answers =
+            self.ask_others(|_, mut client| boxed(async move { client.report(query).await }));
         let (mut reports, mut silent) = (Vec::new(), Vec::new());
-        for answer in join_all(self.others().await.into_iter().map(ask)).await {
+        for (name, answer) in answers.await {
             match answer {
-                Ok(report) => reports.push(report),
-                Err(name) => silent.push(name),
+                Ok(report) => reports.push(report.into_inner()),
+                Err(_) => silent.push(name),
             }
         }
         (reports, silent)

@@ -6,7 +6,6 @@ use amf::Value;
 use fabric::v1::edge_question::Act;
 use fabric::v1::stream_figures::Role;
 use fabric::v1::{AppReload, Call, ClientFigures, EdgeQuestion, StreamFigures};
-use futures_util::future::join_all;
 use model::{AppInstance, ObjectKind, StreamKey, VhostName};
 
 use tracing::info;
@@ -16,7 +15,7 @@ use session::object::second::public_name;
 use super::arguments::{
     Arguments, CLIENT, EDGE, METHOD, OBJECT, PERSISTENCE, SCOPE, STREAM, STREAM_IDS, instance,
 };
-use super::census::{Client, Cluster, PATIENCE, listing};
+use super::census::{Cluster, listing};
 use super::figures::{self, count};
 use super::info::{Code, Info};
 use super::users::Rights;
@@ -494,26 +493,21 @@ impl Methods {
 
     /// Has the other origins act on an application. Returns how many instances they had.
     async fn tell_others(&self, reload: AppReload) -> Result<u32, Info> {
-        let tell = |(origin, client): (String, Option<Client>)| {
+        let answers = self.cluster.ask_others(|_, mut client| {
             let reload = reload.clone();
-            async move {
-                let mut client = client.ok_or_else(|| format!("{origin} cannot be reached"))?;
-                let told = tokio::time::timeout(PATIENCE, client.reload(reload)).await;
-                match told {
-                    Ok(Ok(reloaded)) => Ok(reloaded.into_inner().instances),
-                    // An origin may lack an application that others have.
-                    Ok(Err(status)) if status.code() == tonic::Code::NotFound => Ok(0),
-                    Ok(Err(status)) => Err(format!("{origin}: {}", status.message())),
-                    Err(_) => Err(format!("{origin} does not answer")),
-                }
-            }
-        };
+            node::task::boxed(async move { client.reload(reload).await })
+        });
         let mut instances = 0;
         let mut refused = Vec::new();
-        for answer in join_all(self.cluster.others().await.into_iter().map(tell)).await {
+        for (origin, answer) in answers.await {
             match answer {
-                Ok(there) => instances += there,
-                Err(why) => refused.push(why),
+                Ok(reloaded) => instances += reloaded.into_inner().instances,
+                // An origin may lack an application that others have.
+                Err(status) if status.code() == tonic::Code::NotFound => {}
+                Err(status) if status.code() == tonic::Code::Unavailable => {
+                    refused.push(format!("{origin} does not answer"));
+                }
+                Err(status) => refused.push(format!("{origin}: {}", status.message())),
             }
         }
         match refused.is_empty() {
