@@ -32,7 +32,7 @@ impl Running {
     /// The catalog is incomplete for a moment in a new cluster, and until a new store has been read. Then this fails, unless `scan`.
     pub(super) async fn summaries(&self, scan: bool) -> Result<Vec<RecordingSummary>, Error> {
         match self.recordings.summarize().await {
-            Ok(all) => Ok(all.into_iter().flat_map(|it| it.recordings).collect()),
+            Ok(all) => Ok(all),
             Err(_) if scan => self.scan().await,
             Err(status) => Err(Error::Unavailable(status.message().to_owned())),
         }

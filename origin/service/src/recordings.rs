@@ -13,7 +13,7 @@ use fabric::v1::recordings_server::{Recordings, RecordingsServer};
 use fabric::v1::{
     Evacuated, Evacuation, InventoryQuery, PieceData, PieceQuery, PieceStored, RecordingDeleted,
     RecordingDigests, RecordingList, RecordingNames, RecordingNamesQuery, RecordingOrders,
-    RecordingQuery, RecordingSummaries, StoreHealth, StoreHealthQuery,
+    RecordingQuery, StoreHealth, StoreHealthQuery,
 };
 use fabric::{GRPC_MESSAGE_MAX, convert};
 use model::StreamKey;
@@ -164,7 +164,6 @@ impl Recordings for Service {
     type ListStream = Answer<RecordingList>;
     type ReadStream = Answer<PieceData>;
     type NamesStream = Answer<RecordingNames>;
-    type SummariesStream = Answer<RecordingSummaries>;
     type InventoryStream = Answer<RecordingList>;
     type DigestsStream = Answer<RecordingDigests>;
 
@@ -175,13 +174,6 @@ impl Recordings for Service {
         let query = request.into_inner();
         let key = key(query.key.clone())?;
         Ok(answer(self.lists(&key, &query).await?.into_iter()))
-    }
-
-    async fn summaries(
-        &self,
-        _: Request<RecordingNamesQuery>,
-    ) -> Result<Response<Self::SummariesStream>, Status> {
-        Ok(answer(self.summarize().await?.into_iter()))
     }
 
     async fn inventory(

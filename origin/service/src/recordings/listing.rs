@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use fabric::limits::RECORDING_NAMES_MAX;
-use fabric::v1::{CatalogRow, RecordingList, RecordingQuery, RecordingSummaries, RecordingSummary};
+use fabric::v1::{CatalogRow, RecordingList, RecordingQuery, RecordingSummary};
 use ledger::tables::Schema as _;
 use model::StreamKey;
 use recording::{Piece, Recording, packed};
@@ -183,8 +183,8 @@ impl Service {
         Ok(all)
     }
 
-    /// The answer to `Summaries`.
-    pub async fn summarize(&self) -> Result<Vec<RecordingSummaries>, Status> {
+    /// All recordings of the cluster, in the order of their names. Fails while the catalog is incomplete.
+    pub async fn summarize(&self) -> Result<Vec<RecordingSummary>, Status> {
         self.raft.running()?;
         let _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()).await;
         self.raft.tables().enabled().ok_or_else(not_enabled)?;
@@ -217,13 +217,7 @@ impl Service {
                     importing: row.is_importing(),
                 })
             });
-            let rows: Vec<_> = rows.collect();
-            let messages = rows
-                .chunks(RECORDING_NAMES_MAX)
-                .map(|some| RecordingSummaries {
-                    recordings: some.to_vec(),
-                });
-            messages.collect()
+            rows.collect()
         });
         all.await
             .map_err(|_| Status::internal("listing recordings failed"))
