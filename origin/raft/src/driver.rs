@@ -304,6 +304,7 @@ impl Driver {
                 self.edges.insert(attach, queue);
                 self.member.handle_attach(attach, now());
             }
+            Input::Heartbeat { attach } => self.member.handle_heartbeat(attach),
             Input::Edge { attach, messages } => self.handle_edge_messages(attach, messages),
             Input::Detach { attach } => {
                 if self.edges.remove(&attach).is_some() {

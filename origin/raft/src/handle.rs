@@ -49,6 +49,8 @@ pub enum Input {
         attach: AttachId,
         messages: Vec<Bytes>,
     },
+    /// An edge shows that it runs.
+    Heartbeat { attach: AttachId },
     /// An edge's stream has ended.
     Detach { attach: AttachId },
     /// Asks for the member's status.

@@ -92,7 +92,11 @@ async fn read(
             let text = format!("{} messages in one batch", messages.len());
             return QueueEnd::Broken(fabric::status::of(&LinkError::LimitExceeded(text)));
         }
-        if let Err(status) = raft.send(Input::Edge { attach, messages }).await {
+        let input = match messages.is_empty() {
+            true => Input::Heartbeat { attach },
+            false => Input::Edge { attach, messages },
+        };
+        if let Err(status) = raft.send(input).await {
             return QueueEnd::Broken(status);
         }
     }

@@ -17,6 +17,9 @@ use crate::{edge, object, room};
 /// How long an edge may be without contact.
 pub const EDGE_LEASE: Duration = Duration::from_secs(5);
 
+/// How often an edge shows its origin that it runs. The shortest lease that can be configured is 2 s.
+pub const HEARTBEAT_EVERY: Duration = Duration::from_millis(500);
+
 /// How long the clients of a lost edge stay present: long enough to detect a frozen edge and reconnect at another.
 pub const ORPHANS_KEPT: Duration = Duration::from_secs(10);
 

@@ -102,6 +102,8 @@ pub struct Watchers {
     reported: BTreeMap<AttachId, Holds>,
     /// The attachments that receive effects.
     attached: BTreeMap<EdgeLife, AttachId>,
+    /// The attachments that send heartbeats, and whether each has sent anything since the contacts were last taken.
+    is_heard: BTreeMap<AttachId, bool>,
     followers: BTreeMap<StreamKey, BTreeSet<AttachId>>,
     barriers: Barriers,
     recent: recent::Recent,
@@ -144,6 +146,7 @@ impl Watchers {
     pub fn handle_detach(&mut self, id: AttachId) {
         self.barriers.forget(id);
         self.reported.remove(&id);
+        self.is_heard.remove(&id);
         let edge = match self.attachments.remove(&id) {
             Some(Attachment::Attached { edge, follows, .. }) => {
                 for key in follows {
@@ -155,6 +158,13 @@ impl Watchers {
         };
         if self.attached.get(&edge) == Some(&id) {
             self.attached.remove(&edge);
+        }
+    }
+
+    /// The edge shows that it runs. From now on, its open link alone does not count as a [contact](Self::take_contacts).
+    pub fn handle_heartbeat(&mut self, id: AttachId) {
+        if self.attachments.contains_key(&id) {
+            self.is_heard.insert(id, true);
         }
     }
 
@@ -171,6 +181,8 @@ impl Watchers {
             // The edge was refused while this message was on its way.
             return;
         }
+        // Read first, because `Attach` resets the attachment.
+        let sends_heartbeats = self.is_heard.contains_key(&id);
         let done = match message {
             ToOrigin::Attach {
                 edge,
@@ -217,6 +229,9 @@ impl Watchers {
             ToOrigin::Follow(key) => self.follow(id, key, ledger),
             ToOrigin::Unfollow(key) => self.unfollow(id, &key),
         };
+        if sends_heartbeats {
+            self.handle_heartbeat(id);
+        }
         if let Err(why) = done {
             self.refuse(id, why);
         }
@@ -284,10 +299,12 @@ impl Watchers {
         }
     }
 
-    /// The edges that are attached here, whose leases are renewed.
-    #[must_use]
-    pub fn contacts(&self) -> Vec<EdgeLife> {
-        self.attached.keys().cloned().collect()
+    /// The edges whose leases are renewed: those that were heard since the last call. The link of an edge that has lost power
+    /// stays open until a ping fails. Edges in this process and edges of 0.4.0 send no heartbeats, so their open link counts.
+    pub fn take_contacts(&mut self) -> Vec<EdgeLife> {
+        let attached = self.attached.iter();
+        let heard = attached.filter(|(_, id)| self.is_heard.get_mut(id).is_none_or(std::mem::take));
+        heard.map(|(edge, _)| edge.clone()).collect()
     }
 
     /// Handles what is due. Old messages have no [deadline](Self::deadline): they are dropped by the calls for other timers.

@@ -138,7 +138,7 @@ impl Member {
             self.promote();
             self.report_removed();
         }
-        // After the contacts, since an edge that is attached here is in contact.
+        // The contacts come first, because they may renew a lease that is due.
         for command in self.leases.handle_timeout(self.lease_time()) {
             self.queue(command.encode());
         }
@@ -300,6 +300,11 @@ impl Member {
         };
         self.drain();
         result
+    }
+
+    /// An edge shows that it runs.
+    pub fn handle_heartbeat(&mut self, attach: AttachId) {
+        self.watchers.handle_heartbeat(attach);
     }
 
     /// The link of an edge has ended.

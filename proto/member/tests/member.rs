@@ -173,6 +173,30 @@ fn an_edge_without_contact_is_lost_and_one_at_a_follower_is_not() {
 }
 
 #[test]
+fn an_edge_is_lost_one_lease_after_its_last_heartbeat_although_its_link_is_open() {
+    for choose in [std::convert::identity, follower] {
+        let (mut cluster, leader) = Cluster::elected(3);
+        let (at, attach) = (choose(leader), ledger::watchers::AttachId(7));
+        let is_known = |cluster: &Cluster| cluster.member(leader).ledger().knows(&life("edge-0"));
+        cluster.edge(7, "edge-0", at);
+        cluster.change(at, |member| member.handle_heartbeat(attach));
+        // Heartbeats of a busy edge wait behind its messages.
+        for id in 1..=8 {
+            cluster.run(1_000);
+            cluster.say(at, 7, &ToOrigin::Barrier { id });
+        }
+        for _ in 0..8 {
+            cluster.run(1_000);
+            cluster.change(at, |member| member.handle_heartbeat(attach));
+        }
+        cluster.run(4_900);
+        assert!(is_known(&cluster));
+        cluster.run(800);
+        assert!(!is_known(&cluster));
+    }
+}
+
+#[test]
 fn a_member_that_lags_is_sent_the_state() {
     let (mut cluster, leader) = Cluster::elected(3);
     let lagging = follower(leader);

@@ -1,6 +1,6 @@
 //! Main and backup encoders.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::camera::{Camera, State};
@@ -101,4 +101,40 @@ fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
     assert_eq!(later["edge"], "edge-1");
     drop(second);
     until_stream(&site.origins[0], "live/a", |it| it["edge"] == "edge-0");
+}
+
+/// Freezes the edge of the main encoder, and returns how long a viewer waits for the backup.
+fn pause_without_the_main_edge(origin_keys: &str) -> Duration {
+    let mut plan = plan(2);
+    plan.origin_keys += origin_keys;
+    let mut site = plan.start();
+    let _main = Camera::start(site.public(0), "a?priority=1");
+    let _backup = Camera::start(site.public(1), "a?priority=2");
+    let viewer = Viewer::play(site.public(1), "live", "a");
+    until_stream(&site.origins[0], "live/a", |it| {
+        it["source"] == "main" && len(&it["standby"]) == 1
+    });
+    until_more(&viewer);
+    let began = Instant::now();
+    site.cluster.edges[0].process.freeze();
+    until_stream(&site.origins[0], "live/a", |it| it["edge"] == "edge-1");
+    until_more(&viewer);
+    longest_pause(&viewer, began)
+}
+
+#[test]
+fn a_backup_replaces_the_encoder_of_a_frozen_edge_without_a_failed_ping() {
+    pause_without_the_main_edge("link.ping_timeout = '1h'\n");
+}
+
+mod timed {
+    use selvage_cluster_tests::lab::tier;
+
+    use super::*;
+
+    #[test]
+    fn a_backup_is_on_air_one_lease_after_the_main_edge_has_frozen() {
+        let pause = pause_without_the_main_edge("");
+        tier::within("the change to the backup", Duration::from_secs(7), pause);
+    }
 }

@@ -213,11 +213,25 @@ async fn connect(setup: &LinkSetup, address: Address) -> Result<Stream, Failure>
     let response = client.attach(request).instrument(span).await?;
     info!(%address, "attached to the log");
     let incoming = response.into_inner();
+    // An edge in the origin's process cannot fail alone.
+    if !matches!(address, Address::Duplex(_)) {
+        node::task::spawn(send_heartbeats(out.downgrade()));
+    }
     Ok(Stream {
         foreign,
         out,
         incoming,
     })
+}
+
+/// Renews the edge's lease until the attachment is dropped.
+async fn send_heartbeats(out: mpsc::WeakSender<v1::ToLedger>) {
+    while let Some(out) = out.upgrade() {
+        // The messages in a full queue renew the lease, too.
+        let _ = out.try_send(v1::ToLedger::default());
+        drop(out);
+        tokio::time::sleep(ledger::expiry::HEARTBEAT_EVERY).await;
+    }
 }
 
 /// Passes on messages until the stream is over or the edge leaves the origin.

@@ -205,13 +205,13 @@ fn an_edge_that_attaches_gets_the_leader_and_a_second_attachment_ends_the_first(
         why: Refusal::Superseded,
     };
     assert_eq!(outputs[0], superseded);
-    assert_eq!(origin.watchers.contacts(), [edge(1)]);
+    assert_eq!(origin.watchers.take_contacts(), [edge(1)]);
     origin.watchers.handle_leader(None);
     assert_eq!(to_edges(origin.outputs()), [(2, ToEdge::Leader(None))]);
     origin.watchers.leaving();
     assert_eq!(to_edges(origin.outputs()), [(2, ToEdge::Leaving)]);
     origin.watchers.handle_detach(AttachId(2));
-    assert_eq!(origin.watchers.contacts(), []);
+    assert_eq!(origin.watchers.take_contacts(), []);
 }
 
 #[test]

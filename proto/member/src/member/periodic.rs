@@ -39,7 +39,7 @@ impl Member {
 
     /// The leader must know all edges that any member is in contact with.
     pub(super) fn report_contacts(&mut self) {
-        let contacts = self.watchers.contacts();
+        let contacts = self.watchers.take_contacts();
         if self.leads {
             self.leases.handle_contact(&contacts, self.lease_time());
         } else if let (_, _, Some(leader)) = self.node.role()
