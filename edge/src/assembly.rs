@@ -49,10 +49,10 @@ use edge_egress::{Readers, Recordings};
 use edge_http::{
     self as http, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
 };
-use edge_jobs::Context;
 use edge_jobs::exchange::{self, Exchanges};
 use edge_jobs::reloading::{self, Configured};
 use edge_jobs::worker::{Running, Worker};
+use edge_jobs::{Context, Failures};
 use edge_session::shard::ToShard;
 use edge_transport::accept::Acceptor;
 use edge_transport::tunnel::Tunnels;
@@ -421,7 +421,7 @@ impl Edge {
         exchanges.watch(&self.metrics);
         let (streams, settings) = (self.streams.0.for_jobs(), self.config.jobs.clone());
         let readers = Readers::new(&streams, self.config.play.join_age);
-        let (running, failures) = (Running::default(), Context::failures(&self.metrics));
+        let (running, failures) = (Running::default(), Failures::new(&self.metrics));
         running.watch(&self.metrics);
         let problems = self.problems;
         let following = self.origins.following().clone();

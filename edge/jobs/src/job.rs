@@ -14,7 +14,6 @@ use jobs::wire::{Failure, Offer, Role, State, Status};
 use jobs::{BUSY, Kind, Rule, Runner, Step};
 use model::{StreamKey, VhostName};
 use node::budget::Permit;
-use node::metrics::{Counters, Metrics};
 use node::problems::Problems;
 use node::task::Boxed;
 use node::telemetry::{self, Phase, SpanPlace};
@@ -26,6 +25,7 @@ use tokio::sync::Notify;
 use tracing::{debug, info, warn};
 
 use super::exchange::Exchanges;
+use super::failures::Failures;
 use super::lease::JobLease;
 use super::losses::Losses;
 use super::permits::{BufferPermit, ChildPermit, Permits};
@@ -46,8 +46,7 @@ pub struct Context {
     pub leases: Option<Leases>,
     pub gate: Gate,
     pub exchanges: Exchanges,
-    /// See [`Self::failures`].
-    pub failures: Counters,
+    pub failures: Failures,
     pub problems: Problems,
     pub permits: Permits,
     pub cursors: super::Cursors,
@@ -130,17 +129,6 @@ impl<'a, F: FnMut() -> Attempt<'a> + Send> Work<'a> for F {
 /// The longest pause between attempts, and the same while viewers, members or an encoder wait for this edge.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 const AWAITED_PAUSE_MAX: Duration = Duration::from_secs(4);
-
-impl Context {
-    /// Registers the counter of failed attempts.
-    pub fn failures(metrics: &Metrics) -> Counters {
-        metrics.counters(
-            "selvage_job_failures_total",
-            "Failed attempts of pushes, pulls, transcodes and exchanges with groups, by the name of their rule.",
-            &["kind", "name", "error"],
-        )
-    }
-}
 
 impl Job {
     /// `hosts` are the worker's `jobs.hosts`. Returns `None` if the offer names no stream.
@@ -558,8 +546,7 @@ impl Job {
         let mut span = begun.unwrap_or_else(|| self.span("job.error", &progress));
         span.set("error.type", failure.code.clone());
         span.fail(failure.message.clone());
-        let labels = [about.kind.name(), &about.name, &failure.code];
-        self.context.failures.with_label_values(&labels).inc();
+        self.context.failures.count(about, &failure.code);
         let lasted = node::clock::since_1970()
             .as_secs()
             .saturating_sub(progress.status.since);

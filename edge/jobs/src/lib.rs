@@ -10,6 +10,7 @@
 mod align;
 mod converter;
 pub mod exchange;
+mod failures;
 mod fallback;
 mod ffmpeg;
 mod job;
@@ -25,6 +26,7 @@ mod srt;
 mod transcode;
 pub mod worker;
 
+pub use self::failures::Failures;
 pub use self::fallback::Clips;
 pub use self::ffmpeg::check as check_ffmpeg;
 pub use self::ffmpeg::exec_if_child;

@@ -377,6 +377,13 @@ impl Worker {
             .filter_map(|offer| Some((self.rule(&offer).filter(is_taken)?, offer)))
             .collect();
         self.keep(offers).await;
+        let catalog = self.context.streams.jobs().catalog();
+        let listed: BTreeSet<_> = catalog.rules.iter().map(|it| it.name.as_str()).collect();
+        self.context.failures.retain(|rule| {
+            listed.contains(rule)
+                || self.configured.contains_key(rule)
+                || Conversion::named(rule).is_some()
+        });
     }
 
     /// Adds the default fallback to the rules of the configuration while the cluster has a push.

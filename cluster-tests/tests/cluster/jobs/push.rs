@@ -193,6 +193,26 @@ fn each_failing_destination_has_its_message_and_delays_nobody() {
 }
 
 #[test]
+fn the_failures_of_a_removed_rule_leave_the_metrics() {
+    let closed = ports::free(1)[0];
+    let site = Site::start_with(1, 1, &format!("[jobs]\nhosts = ['{closed}']\n"));
+    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let is_counted = |rule: &str| {
+        let (_, metrics) = http::get(site.cluster.edges[0].http, "/metrics").unwrap();
+        let mut lines = metrics.lines();
+        lines.any(|it| it.starts_with("selvage_job_failures_total{") && it.contains(rule))
+    };
+    for rule in ["kept", "removed"] {
+        let add = format!("push add live/a rtmp://{closed}/live/{rule} --name {rule}");
+        site.cli(&add).well("push add");
+        until("a failure is counted", SOON, || is_counted(rule));
+    }
+    site.cli("push remove removed").well("push remove");
+    until("the series is gone", SOON, || !is_counted("removed"));
+    assert!(is_counted("kept"));
+}
+
+#[test]
 fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
     let server = MediaMtx::start();
     let configured = push("fixed", "rtmp://127.0.0.1/x/y", "").replace("live/a", "live/none");
