@@ -87,12 +87,17 @@ fn describe(answer: &Value, now: u64) -> String {
         "{} critical, {} warning",
         answer["critical"], answer["warning"]
     );
+    let draining = Vec::from_iter(items(&answer["draining"]).map(text)).join(", ");
     let mut lines = vec![match answer["status"].as_str() {
-        Some("ok") => "OK: all is well".to_owned(),
+        Some("ok") if draining.is_empty() => "OK: all is well".to_owned(),
+        Some("ok") => "OK: no warnings".to_owned(),
         Some("warning") => format!("WARNING: {counts}"),
         Some("critical") => format!("CRITICAL: {counts}"),
         Some(_) | None => "UNKNOWN: not every node reports".to_owned(),
     }];
+    if !draining.is_empty() {
+        lines[0].extend(["; draining: ", &draining]);
+    }
     for it in items(&answer["problems"]) {
         let subject = &it["subject"];
         let stream = Some(&subject["stream"]).filter(|it| !it.is_null() && **it != subject["name"]);

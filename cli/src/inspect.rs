@@ -112,7 +112,11 @@ pub(crate) fn nodes(flags: &Flags) -> ExitCode {
             let role = it["role"]
                 .as_str()
                 .map_or_else(|| "edge".to_owned(), |role| format!("origin, {role}"));
-            let state = if it["up"] == true { "up" } else { "no answer" };
+            let state = match (it["up"] == true, it["draining"] == true) {
+                (true, true) => "draining",
+                (true, false) => "up",
+                (false, _) => "no answer",
+            };
             rows.push(vec![
                 text(&it["name"]),
                 role,

@@ -55,6 +55,7 @@ impl Backend {
                 None => {
                     let known = Known {
                         problems: self.problems.with(|node, now| node.problems(now)),
+                        draining: self.problems.with(|node, now| node.draining(now)),
                         unreported: vec!["origins".to_owned()],
                     };
                     ApiReply::new(200, &known.list(stream.as_ref(), page))

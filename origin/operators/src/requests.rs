@@ -163,7 +163,8 @@ impl Running {
             .collect();
         let status = self.raft.status(false).await?;
         versions.insert(status.name.clone(), VERSION.to_owned());
-        Ok(api::cluster::nodes(&status, &versions, &edges))
+        let draining = self.problems.with(|node, now| node.draining(now));
+        Ok(api::cluster::nodes(&status, &versions, &edges, &draining))
     }
 
     /// There may be millions of objects, so they are read on another thread.

@@ -44,6 +44,7 @@ impl Running {
         let nodes = self.node_names().await;
         let mut known = self.problems.with(|node, now| Known {
             problems: node.problems(now),
+            draining: node.draining(now),
             unreported: nodes
                 .into_iter()
                 .filter(|it| !node.knows(it, now))

@@ -1,6 +1,6 @@
 //! The nodes of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use messages::v1::{ClusterStatus, Member};
 use serde_json::{Value, json};
@@ -27,13 +27,19 @@ pub const fn role(status: &ClusterStatus, member: &Member) -> &'static str {
 
 /// All nodes, as the origin with this status sees them. `versions` has those of the origins that have answered, by name.
 #[must_use]
-pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges: &Edges) -> Value {
+pub fn nodes(
+    status: &ClusterStatus,
+    versions: &BTreeMap<String, String>,
+    edges: &Edges,
+    draining: &BTreeSet<String>,
+) -> Value {
     let origin = |member: &Member| {
         json!({
             "name": member.name,
             "address": some(&member.address),
             "role": role(status, member),
             "up": versions.contains_key(&member.name),
+            "draining": draining.contains(&member.name),
             "version": versions.get(&member.name),
         })
     };
@@ -48,6 +54,7 @@ pub fn nodes(status: &ClusterStatus, versions: &BTreeMap<String, String>, edges:
         json!({
             "name": name,
             "up": answer.is_some(),
+            "draining": draining.contains(name),
             "version": site.map(|it| &it.version),
             "publishers": answer.map(|it| it.sessions.len()),
             "viewers": answer.map(crate::viewers::at_edge),

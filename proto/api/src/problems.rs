@@ -1,6 +1,6 @@
 //! The problems of the cluster. Every other response takes its verdicts from here.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ::problems::{Problem, Severity};
 use model::StreamKey;
@@ -15,6 +15,8 @@ pub struct Known {
     pub problems: Vec<Problem>,
     /// The nodes that do not report, so that their problems are unknown.
     pub unreported: Vec<String>,
+    /// The nodes that are shutting down. A planned stop is no problem, so it does not change the verdict.
+    pub draining: BTreeSet<String>,
 }
 
 impl Known {
@@ -40,6 +42,7 @@ impl Known {
             "warning": warning,
             "info": count(Severity::Info),
             "unreported": self.unreported,
+            "draining": self.draining,
         })
     }
 

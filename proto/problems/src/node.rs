@@ -1,6 +1,7 @@
 //! The problems and events of one edge or origin.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::event::{Cursor, Event, Happening, Tracing};
@@ -229,6 +230,15 @@ impl Node {
         let peer = self.peers.all.get(node);
         node == self.identity.name
             || peer.is_some_and(|it| it.is_leaving || it.is_heard(now, &self.settings))
+    }
+
+    /// The nodes that are shutting down and still report, by name. This node may be one of them.
+    #[must_use]
+    pub fn draining(&self, now: Now) -> BTreeSet<String> {
+        let peers = self.peers.all.iter();
+        let peers = peers.filter(|(_, it)| it.is_leaving && it.is_heard(now, &self.settings));
+        let own = self.is_leaving.then_some(&self.identity.name);
+        peers.map(|(name, _)| name).chain(own).cloned().collect()
     }
 
     /// The position after the newest event.

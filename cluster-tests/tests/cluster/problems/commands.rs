@@ -48,6 +48,28 @@ fn doctor_has_an_exit_code_for_each_verdict() {
 }
 
 #[test]
+fn nodes_and_doctor_name_a_draining_edge_until_it_has_ended() {
+    let mut plan = Plan::of(1, 2);
+    plan.edge_keys += "drain_grace = '1h'\n";
+    let mut site = plan.start();
+    let camera = Camera::start(site.public(1), "a");
+    site.origins[0].until("/problems", |it| len(&it["unreported"]) == 0);
+    site.cluster.edges[1].process.terminate();
+    let verdict = || site.cli("doctor").stdout.lines().next().unwrap().to_owned();
+    until("doctor names the edge", SOON, || {
+        verdict() == "OK: no warnings; draining: edge-1"
+    });
+    until_ok(SOON, || {
+        let table = site.cli("nodes").well("nodes").stdout;
+        let edges = table.lines().filter(|it| it.starts_with("edge-"));
+        let states = edges.filter_map(|it| it.split_whitespace().nth(2));
+        states.eq(["up", "draining"]).then_some(()).ok_or(table)
+    });
+    drop(camera);
+    until("the edge is gone", SOON, || !verdict().contains("draining"));
+}
+
+#[test]
 fn a_kick_of_a_pull_ends_its_publish_and_a_ban_is_refused() {
     let source = Cluster::start(1, 1);
     let _camera = Camera::start(source.edges[0].addr, "a");
