@@ -26,7 +26,7 @@ use rtmp::{StreamId, UserControl};
 use crate::arguments::Switch;
 use crate::command::Command;
 use crate::early::{EarlyBudget, EarlyMedia};
-use crate::event::{Event, Notice, PublishMode, Refusal, RequestId};
+use crate::event::{Event, Notice, PublishMode, Recording, Refusal, RequestId};
 use crate::outbox::Outbox;
 use crate::refusal;
 use crate::requests::Requests;
@@ -119,8 +119,8 @@ struct Publish {
     /// The name as the client wrote it, without the query string.
     name: String,
     mode: PublishMode,
-    /// Its client was told that it is recorded.
-    is_recorded: bool,
+    /// The state of the recording that the client was last sent.
+    recording: Option<Recording>,
 }
 
 #[derive(Debug)]

@@ -78,7 +78,7 @@ impl Stream {
         let publish = Publish {
             name: name.to_owned(),
             mode,
-            is_recorded: false,
+            recording: None,
         };
         self.refused = None;
         self.state = State::AwaitingPublish {
@@ -135,16 +135,15 @@ impl Stream {
         if !publish.mode.records() {
             return;
         }
-        let is_recorded = recording == Recording::Started;
-        let was_recorded = std::mem::replace(&mut publish.is_recorded, is_recorded);
-        if was_recorded && is_recorded {
-            // Another origin goes on with it.
+        let before = publish.recording.replace(recording);
+        if before == Some(recording) {
+            // An origin repeats the state whenever the publish resumes on a new link.
             return;
         }
         let code = match recording {
             Recording::Started => Code::RecordStart,
             // An operator has stopped it.
-            Recording::Off if was_recorded => Code::RecordStop,
+            Recording::Off if before == Some(Recording::Started) => Code::RecordStop,
             Recording::Off => Code::RecordNoAccess,
             Recording::Full => Code::RecordQuotaExceeded,
             Recording::Failed => Code::RecordFailed,
@@ -157,7 +156,7 @@ impl Stream {
             self.id,
             Status::stream(Code::UnpublishSuccess, &publish.name),
         );
-        if publish.is_recorded {
+        if publish.recording == Some(Recording::Started) {
             let status = Status::stream(Code::RecordStop, &publish.name);
             cx.out.status(self.id, status);
         }
