@@ -36,6 +36,9 @@ impl Default for Limits {
 /// Unread frames after which the recorder does not wait for its next round. In real time a round has some 50.
 pub const HURRY_FRAMES: u64 = 128;
 
+/// The recorder does not wait either once one of this many parts of the backlog's bytes is unread.
+pub const HURRY_PARTS: u64 = 4;
+
 /// Publishes of one stream that are kept until all subscribers have read them to the end. If a
 /// publisher reconnects faster than they read, the oldest is dropped.
 pub const INCARNATIONS_MAX: usize = 4;

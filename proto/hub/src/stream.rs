@@ -40,7 +40,9 @@ use segment::Ending;
 use incarnation::Incarnation;
 use subscriber::{Announced, Reading, Subscriber};
 
-use crate::limits::{HURRY_FRAMES, INCARNATIONS_MAX, LAST_FRAMES_GRACE, SUPERSEDED_GRACE};
+use crate::limits::{
+    HURRY_FRAMES, HURRY_PARTS, INCARNATIONS_MAX, LAST_FRAMES_GRACE, SUPERSEDED_GRACE,
+};
 
 pub use demand::Demand;
 pub use output::{Output, OutputId, Sink, SubscribeRequest, SubscriberId, Turn};
@@ -280,9 +282,11 @@ impl Stream {
         self.taken.1 += taken.bytes;
         for (by, subscriber) in &mut self.subscribers {
             subscriber.wake(by.id);
+            subscriber.new_bytes += taken.bytes;
+            let is_filling = subscriber.new_bytes > self.limits.bytes as u64 / HURRY_PARTS;
             if subscriber
                 .needs(serial)
-                .is_some_and(|seq| seq + HURRY_FRAMES < next)
+                .is_some_and(|seq| is_filling || seq + HURRY_FRAMES < next)
             {
                 subscriber.output.hurry();
             }
@@ -331,6 +335,7 @@ impl Stream {
         let subscriber = Subscriber {
             output,
             queued: false,
+            new_bytes: 0,
             credit: Credit::new(request.credit),
             announced: Announced::Nothing,
             reading,
@@ -392,6 +397,7 @@ impl Stream {
         let (turn, finished_one) =
             subscriber.read(by.id, &self.incarnations, self.first, quantum, sink);
         subscriber.queued = turn == Turn::More;
+        subscriber.new_bytes = 0;
         if finished_one {
             self.drop_read_incarnations();
         }

@@ -257,7 +257,9 @@ mod needs_system {
      {
         let store = ports::free(1)[0];
         let disk = Disk::memory();
-        let moving = Moving::start(Some(store), disk.path(), "keep_free = '64MiB'");
+        // At ten times real time, the usual backlog lasts only 4 s. A recorder that waits longer for the CPU would report lost frames.
+        let settings = "keep_free = '64MiB'\n[limits]\nbacklog_bytes = '128MiB'";
+        let moving = Moving::start(Some(store), disk.path(), settings);
         let mut publisher = NetStream::connect(moving.rtmp);
         publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);
         publisher.until("Record.Start");

@@ -16,6 +16,8 @@ pub(super) struct Subscriber {
     pub(super) output: Arc<dyn Output>,
     /// It was woken and has not read since.
     pub(super) queued: bool,
+    /// Bytes that have arrived since the subscriber last read.
+    pub(super) new_bytes: u64,
     pub(super) credit: Credit,
     pub(super) announced: Announced,
     pub(super) reading: Reading,
