@@ -220,11 +220,20 @@ mod needs_system {
         let warnings = said.lines().filter(|line| line.contains("WARN"));
         let (of_streams, others): (Vec<_>, Vec<_>) =
             warnings.partition(|it| it.contains("subject=\"recording "));
-        // Each stream has one problem for the full disk, and up to two for the slow one.
-        assert!(
-            others.len() < 20 && of_streams.len() <= 3 * studio.count,
-            "{said}"
-        );
+        assert!(others.len() < 20, "{others:#?}");
+        // Both faults interrupt a recording. Only the slow disk stalls it, and its gaps are one problem.
+        let mut allowed = BTreeMap::new();
+        for line in &of_streams {
+            let field = |name| line.split(name).nth(1).unwrap().split('"').nth(1).unwrap();
+            let (code, stream) = (field(" code="), field(" subject="));
+            let left = allowed.entry((code, stream)).or_insert(match code {
+                "not_recorded" => 2,
+                "recording_stalled" | "recording_gap" => 1,
+                _ => 0,
+            });
+            *left -= 1;
+            assert!(*left >= 0, "{stream} has {code} too often: {of_streams:#?}");
+        }
         assert_eq!(studio.edge.ended(), None);
         studio.origin.terminate();
         until("the origin ends", PLAYER, || {
