@@ -3,7 +3,6 @@
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use http::{Request, Response};
 use parking_lot::Mutex;
@@ -19,9 +18,6 @@ use super::{SLOW_CALL, Shared};
 use crate::link;
 use crate::metrics::Timed;
 use crate::task::{Boxed, boxed};
-
-/// How long a call waits for a silence to end. The origin may just have returned, or this process may have been paused itself.
-const SILENCE_WAIT: Duration = Duration::from_millis(100);
 
 /// The transport of a gRPC client, as in `RecordingsClient::new(origin)`. While the origin is silent, calls fail with
 /// `UNAVAILABLE` and are not sent.
@@ -72,7 +68,7 @@ impl Origin {
     async fn send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
         let connection = self.connection.as_ref().ok_or_else(|| self.no_answer())?;
         let silence = &connection.silence;
-        if silence.is_silent() && timeout(SILENCE_WAIT, silence.ended()).await.is_err() {
+        if silence.is_silent() && !silence.ends_soon().await {
             return Err(self.no_answer());
         }
         let mut call = pin!(connection.channel()?.oneshot(request));

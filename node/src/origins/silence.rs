@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -10,6 +12,12 @@ use tracing::debug;
 
 use super::{SLOW_CALL, Shared};
 use crate::link::{self, Address};
+
+/// How long calls wait for a silence to end. The origin may just have returned, or this process may have been paused itself.
+const WAIT: Duration = Duration::from_millis(100);
+
+/// The time between two such waits. A backup makes thousands of calls in a row, which must not all wait.
+const WAIT_AGAIN: Duration = Duration::from_secs(1);
 
 /// What a process knows about the origin at one address.
 #[derive(Debug)]
@@ -22,6 +30,8 @@ pub(super) struct Silence {
     /// Whether the origin has answered anything since the current probe began.
     has_answered: AtomicBool,
     is_probing: AtomicBool,
+    /// The end of the latest [`WAIT`].
+    wait_end: Mutex<Option<Instant>>,
 }
 
 impl Silence {
@@ -33,6 +43,7 @@ impl Silence {
             outages: AtomicU64::new(0),
             has_answered: AtomicBool::new(false),
             is_probing: AtomicBool::new(false),
+            wait_end: Mutex::default(),
         }
     }
 
@@ -44,10 +55,16 @@ impl Silence {
         self.outages.load(Ordering::Relaxed)
     }
 
-    /// Resolves when the origin is not silent.
-    pub(super) async fn ended(&self) {
-        // `self` holds the sender.
-        let _ = self.is_silent.subscribe().wait_for(|it| !it).await;
+    /// Returns whether the silence ends within the time that a call may wait.
+    pub(super) async fn ends_soon(&self) -> bool {
+        let end = {
+            let (mut end, now) = (self.wait_end.lock(), Instant::now());
+            end.take_if(|end| now >= *end + WAIT_AGAIN);
+            *end.get_or_insert(now + WAIT)
+        };
+        let mut is_silent = self.is_silent.subscribe();
+        let ended = tokio::time::timeout_at(end, is_silent.wait_for(|it| !it));
+        ended.await.is_ok()
     }
 
     pub(super) fn handle_answer(&self) {

@@ -78,6 +78,18 @@ async fn all_pools_skip_a_silent_origin_until_it_answers() {
 }
 
 #[tokio::test]
+async fn calls_in_a_row_do_not_each_wait_for_a_silent_origin() {
+    let (_listener, address) = frozen().await;
+    let origin = silenced(&client(), &address).await;
+    tokio::time::pause();
+    let began = Instant::now();
+    for _ in 0..1_000 {
+        call(origin.clone(), "/count").await.unwrap_err();
+    }
+    assert!(began.elapsed() < SLOW_CALL, "{:?}", began.elapsed());
+}
+
+#[tokio::test]
 async fn a_slow_call_does_not_make_its_origin_silent() {
     let (client, (listener, address)) = (client(), frozen().await);
     serve(listener);
