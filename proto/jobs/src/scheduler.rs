@@ -595,10 +595,6 @@ impl Scheduler {
                     let (report, name) = (&edge.report, &edge.report.edge);
                     if !report.is_worker || edge.is_silent {
                         Some((0, NO_WORKER.to_owned()))
-                    } else if (about.kind == Kind::Fallback || is_built_in)
-                        && !report.knows_fallbacks
-                    {
-                        Some((1, "no worker has release 0.4.0 or later".to_owned()))
                     } else if !is_stored && !is_built_in && !report.rules.contains_key(&id.rule) {
                         Some((1, "no worker has this rule in its configuration".to_owned()))
                     } else if let Some(why) = unlisted(report, about).filter(|_| is_stored) {

@@ -10,7 +10,7 @@ use model::StreamKey;
 use recording::Recording;
 use recording::repair::{Digest, Offer, preference};
 use tokio::sync::{MappedMutexGuard, MutexGuard};
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::{debug, info, warn};
 
 use super::stream::Work;
@@ -220,7 +220,7 @@ impl Repair {
         Ok(())
     }
 
-    /// `None` if digests cannot be used: an origin of release 0.3.0 has none, and those of folders say nothing about a bucket.
+    /// `None` if digests cannot be used: a folder cannot be read, and digests of folders say nothing about a bucket.
     async fn offers(&self, peers: &[Peer]) -> Result<Option<Offers>, Status> {
         if self.0.setup.bucket.is_some() {
             return Ok(None);
@@ -231,9 +231,7 @@ impl Repair {
         };
         match join_all(peers.iter().map(ask)).await.into_iter().collect() {
             Ok(offers) => Ok(Some(offers)),
-            Err::<_, Status>(why) if [Code::Unimplemented, FOLDER_ERROR].contains(&why.code()) => {
-                Ok(None)
-            }
+            Err::<_, Status>(why) if why.code() == FOLDER_ERROR => Ok(None),
             Err(why) => Err(Status::unavailable(why.message())),
         }
     }

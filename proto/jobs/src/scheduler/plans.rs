@@ -19,14 +19,7 @@ impl Scheduler {
     /// What an edge is told.
     #[must_use]
     pub fn plan(&self, edge: &str, cluster: u64) -> Plan {
-        let knows_fallbacks = self
-            .edges
-            .get(edge)
-            .is_some_and(|it| it.report.knows_fallbacks);
-        let rules =
-            self.catalog.rules.iter().filter(|it| {
-                knows_fallbacks || !matches!(it.kind, Kind::Fallback | Kind::Conversion)
-            });
+        let rules = self.catalog.rules.iter();
         Plan {
             rules: rules
                 .filter(|it| it.kind != Kind::Exchange)

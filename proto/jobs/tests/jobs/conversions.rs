@@ -76,20 +76,17 @@ fn a_conversion_runs_once_yields_its_slot_to_a_rule_and_outlasts_its_viewers_sho
     // Returns the rules of the worker's jobs, and how many conversions have no worker.
     let mut step = |scheduler: &mut Scheduler, pause, is_watched: bool| {
         now += pause;
-        for edge in ["0.3.0", "viewers", "worker"] {
+        for edge in ["viewers", "worker"] {
             let report = Report {
                 edge: edge.to_owned(),
                 is_worker: edge != "viewers",
-                knows_fallbacks: edge != "0.3.0",
                 transcodes: (edge == "worker").into(),
-                conversions: Vec::from_iter((is_watched && edge != "0.3.0").then(|| job.clone())),
+                conversions: Vec::from_iter(is_watched.then(|| job.clone())),
                 ..Report::default()
             };
             scheduler.handle_report(report, now);
         }
         scheduler.schedule(&published, now);
-        let old = scheduler.plan("0.3.0", 1);
-        assert!(old.offers.is_empty() && old.rules.iter().all(|it| it.kind != Kind::Conversion));
         let plan = scheduler.plan("worker", 1);
         let rules = plan.offers.iter().map(|it| it.id.rule.as_str());
         (rules.collect::<Vec<_>>().join(" "), plan.unconverted.len())

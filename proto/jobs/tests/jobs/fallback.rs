@@ -277,7 +277,7 @@ fn the_most_specific_rule_applies_and_the_default_only_to_streams_with_a_push() 
 }
 
 #[test]
-fn the_job_outlasts_its_publisher_and_its_worker_and_stays_away_from_edges_of_0_3_0() {
+fn the_job_outlasts_its_publisher_and_its_worker() {
     let (at, mut scheduler) = (clock(), Scheduler::default());
     let rule = rule("live/a", of_stream("live/b")).unwrap();
     let id = JobId {
@@ -287,7 +287,6 @@ fn the_job_outlasts_its_publisher_and_its_worker_and_stays_away_from_edges_of_0_
     let report = |edge: &str, jobs| Report {
         edge: edge.to_owned(),
         is_worker: true,
-        knows_fallbacks: edge != "0.3.0",
         jobs,
         ..Report::default()
     };
@@ -304,19 +303,11 @@ fn the_job_outlasts_its_publisher_and_its_worker_and_stays_away_from_edges_of_0_
         ..Memo::default()
     });
     scheduler.set_stored([rule]);
-    for edge in ["0.3.0", "a", "b"] {
+    for edge in ["a", "b"] {
         scheduler.handle_report(report(edge, Vec::new()), at(0));
     }
     scheduler.schedule(&BTreeSet::from([id.stream.clone()]), at(0));
-    let old = scheduler.plan("0.3.0", 1);
-    assert_eq!(
-        (
-            old.rules.len(),
-            old.offers.len(),
-            scheduler.plan("a", 1).offers.len()
-        ),
-        (0, 0, 1)
-    );
+    assert_eq!(scheduler.plan("a", 1).offers.len(), 1);
 
     scheduler.handle_report(report("a", status(memo)), at(100));
     scheduler.schedule(&BTreeSet::new(), at(100));
