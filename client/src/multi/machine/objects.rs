@@ -259,9 +259,11 @@ impl Machine {
     }
 
     pub(super) fn subscribe(&mut self, server: usize, object: &ObjectName) {
-        let Some(history) = self.objects.get(object) else {
+        let Some(history) = self.objects.get_mut(object) else {
             return;
         };
+        // The answer may repeat all slots. As after a switch, the program gets only the differences.
+        history.behind |= self.primary == Some(server);
         let known = self
             .primary
             .and_then(|primary| self.servers.get(primary)?.mirrors.get(object))

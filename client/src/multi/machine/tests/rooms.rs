@@ -117,6 +117,29 @@ fn a_standby_with_a_gap_is_asked_again_from_the_last_message() {
 }
 
 #[test]
+fn the_copy_that_comes_with_missed_messages_is_no_reset() {
+    // An edge answers each subscription to a temporary object with all slots.
+    let accept_with = |lab: &mut Lab, server, version, slots: &[&str]| {
+        let mut events = vec![ObjectEvent::UseSuccess, ObjectEvent::Clear];
+        events.extend(slots.iter().map(|name| ObjectEvent::Change {
+            slot: slot(name),
+            value: value("x"),
+        }));
+        lab.machine
+            .update(server, &update(version, events), &[], lab.now);
+        lab.drain();
+    };
+    let mut lab = Lab::following();
+    accept_with(&mut lab, 1, 2, &["kept", "removed"]);
+    lab.tell(1, Progress::Passed(at(13)));
+    lab.lose(0);
+    assert!(lab.is_asked_from(10));
+    lab.reported.clear();
+    accept_with(&mut lab, 1, 3, &["kept", "new"]);
+    lab.is(&[(3, "change new"), (3, "delete removed")]);
+}
+
+#[test]
 fn a_gap_is_reported_if_the_edge_says_so_or_cannot_know() {
     let mut lab = Lab::following();
     lab.tell(0, Progress::Missed);
