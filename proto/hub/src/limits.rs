@@ -36,7 +36,7 @@ impl Default for Limits {
 /// Unread frames after which the recorder does not wait for its next round. In real time a round has some 50.
 pub const HURRY_FRAMES: u64 = 128;
 
-/// The recorder does not wait either once one of this many parts of the backlog's bytes is unread.
+/// The recorder is also woken early when its unread bytes exceed the backlog's limit divided by this number.
 pub const HURRY_PARTS: u64 = 4;
 
 /// Publishes of one stream that are kept until all subscribers have read them to the end. If a
