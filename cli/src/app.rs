@@ -33,7 +33,8 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// List what an application uses and Selvage lacks, with file and line. Fails if there is anything.
+    /// List the features that an application uses and Selvage lacks, with file and line. Fails if there are any. Needs
+    /// no server.
     Check {
         /// Folder with main.asc or main.far, such as apps/chat.
         folder: PathBuf,
@@ -46,7 +47,7 @@ pub(crate) enum Command {
     },
     /// Store the persistent shared objects of an application's folder (.fso files) in the cluster.
     Import(import::Flags),
-    /// Take a new version of an application to all origins. Running instances go on with theirs.
+    /// Copy a new version of an application to all origins. Running instances keep their version.
     Deploy {
         /// Folder with main.asc or main.far, such as apps/chat; or - for a tar archive of it on standard input.
         folder: PathBuf,
@@ -59,7 +60,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Go back to the version before the last deployment. Again, it undoes that.
+    /// Go back to the version before the last deployment. A second rollback undoes the first.
     Rollback {
         /// Application, such as chat.
         app: String,

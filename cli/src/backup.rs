@@ -33,8 +33,8 @@ use cli_exit::{self as exit, Failure};
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Flags {
-    /// A new file, s3://BUCKET/KEY, or - for standard output. In a folder or s3://BUCKET/PREFIX/, the file is named by the
-    /// time, and the newest backup there is the base.
+    /// A new file, s3://BUCKET/KEY, or - for standard output. In a folder or s3://BUCKET/PREFIX/, the file is named
+    /// after the current time, and the newest backup there is used as --base.
     to: String,
     /// Leave out the media of recordings.
     #[arg(long, conflicts_with_all = ["base", "full"])]

@@ -26,7 +26,7 @@ use cli_exit::{self as exit, cause};
 /// Show or change a cluster of origins.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command {
-    /// Show the members, the leader, and how much of the log each member has.
+    /// Show the members, the leader, and how much of the Raft log each member has.
     Status(OriginArgs),
     /// Add an origin; one that is started with --join adds itself.
     Add {
@@ -36,7 +36,7 @@ pub(crate) enum Command {
         #[arg(value_name = "ADDR")]
         new: Address,
     },
-    /// Remove origins for good, in one step.
+    /// Remove origins permanently, in one step.
     #[command(after_help = REMOVE_HELP)]
     Remove {
         #[command(flatten)]
@@ -51,7 +51,7 @@ pub(crate) enum Command {
         #[arg(value_name = "NAME|NODE", required = true)]
         origins: Vec<String>,
     },
-    /// Make another origin the leader, and wait until it leads.
+    /// Make another origin the leader. Fails if that origin is not the leader after 15 s.
     Transfer {
         #[command(flatten)]
         at: OriginArgs,
@@ -78,7 +78,7 @@ pub(crate) enum Command {
         #[arg(long, value_name = "TIME", default_value = "15s", value_parser = crate::operate::time)]
         timeout: Duration,
     },
-    /// Remove origins if they are members, before an orchestrator stops them.
+    /// Remove origins one by one and wait for the copies of recordings, before an orchestrator stops them.
     #[command(after_help = size::RETIRE_HELP)]
     Retire {
         #[command(flatten)]

@@ -45,7 +45,7 @@ pub(crate) struct Flags {
     /// Port of edge 0 for `selvage status`, `trace` and `drain` [default: 9352].
     #[arg(long, value_name = "PORT")]
     admin_port: Option<u16>,
-    /// Folder that keeps the origins' logs, the recordings and the certificate [default: none is kept].
+    /// Folder that keeps the Raft logs, the recordings and the certificate [default: nothing is kept].
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
     /// Streams to record, such as 'live/*' [default: those whose publishers ask for it].
@@ -63,10 +63,10 @@ pub(crate) struct Flags {
     /// Folder with the npm packages hls.js and mpegts.js, or 'none' [default: /usr/share/selvage/web if it exists].
     #[arg(long, value_name = "DIR")]
     player_libraries: Option<PathBuf>,
-    /// Time for which an edge collects messages, in ms [default: sound waits for the next picture].
+    /// Time for which an edge collects media for viewers, in ms [default: audio waits for the next video frame].
     #[arg(long, value_name = "MS")]
     coalesce_ms: Option<u32>,
-    /// The same for messages from an edge to an origin.
+    /// Time for which an edge collects media for the origin, in ms [default: audio waits for the next video frame].
     #[arg(long, value_name = "MS")]
     publish_coalesce_ms: Option<u32>,
     /// Threads for connections, per edge; 0 is one per core.
@@ -75,7 +75,7 @@ pub(crate) struct Flags {
     /// Trace one in N key frames of each stream; 0 is none.
     #[arg(long, default_value_t = 0, value_name = "N")]
     trace_frames: u32,
-    /// Log levels by module, such as info,edge=debug.
+    /// Log levels by module, such as info,selvage_edge=debug.
     #[arg(long, default_value = "warn", value_name = "FILTER")]
     log: String,
 }

@@ -12,16 +12,17 @@ use cli_exit as exit;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Flags {
-    /// Folder for the files. None that exists is replaced.
+    /// Folder for the files. No existing file is replaced.
     #[arg(default_value = ".")]
     folder: PathBuf,
     /// Write this DNS name into selvage.toml, as for `selvage serve --domain`.
     #[arg(long, value_name = "NAME", conflicts_with = "cluster")]
     domain: Option<String>,
-    /// Write a cluster with an origin on each of these machines: HOST or HOST:PORT.
+    /// Write the files of a cluster, with a link secret, an admin token, and an origin on each of these machines: HOST
+    /// or HOST:PORT.
     #[arg(long, value_name = "HOST,...", value_delimiter = ',')]
     cluster: Vec<String>,
-    /// Encrypt the links between the nodes with new certificates, instead of only proving a secret.
+    /// Encrypt the connections between the nodes with new certificates, instead of only proving a secret.
     #[arg(long, requires = "cluster")]
     tls: bool,
 }

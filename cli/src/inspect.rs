@@ -20,7 +20,7 @@ pub(crate) struct Flags {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Clients {
-    /// Only those of this stream, such as live/a.
+    /// Only the clients of this stream, such as live/a.
     stream: Option<String>,
     #[command(flatten)]
     flags: Flags,

@@ -20,10 +20,10 @@ pub(crate) enum Command {
     New {
         /// Name of the key, to revoke it later.
         name: String,
-        /// What it allows: publish, play, read, write, increment, append and presence (shared objects), and peer (RTMFP), separated by commas.
+        /// Actions that the key allows: publish, play, read, write, increment, append and presence (shared objects), and peer (RTMFP), separated by commas.
         #[arg(long, value_name = "WHAT", default_value = "publish")]
         may: String,
-        /// Streams or objects that it is about, such as live or live/cam* [default: all].
+        /// Streams or objects that the key covers, such as live or live/cam* [default: all].
         #[arg(long, value_name = "PATH")]
         on: Option<String>,
         /// Public name of the stream, such as live/amy: the key is the stream key in OBS, and viewers never see it.
@@ -46,18 +46,18 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Revoke a key: whoever uses it is disconnected.
+    /// Revoke a key, and disconnect the clients that use it.
     Revoke {
         /// Name of the key.
         name: String,
         #[command(flatten)]
         admin: Admin,
     },
-    /// Replace a key by a new one, and print that.
+    /// Replace a key with a new one, and print the new key.
     Rotate {
         /// Name of the key.
         name: String,
-        /// How long the old one is valid, too [default: not at all].
+        /// How long the old key stays valid [default: not at all].
         #[arg(long, value_name = "TIME", value_parser = time)]
         grace: Option<Duration>,
         #[command(flatten)]
@@ -67,7 +67,7 @@ pub(crate) enum Command {
 
 const EXAMPLES: &str = "\
 Examples:
-  selvage key new studio                  publishes any stream, with ?key=KEY behind its name
+  selvage key new studio                  publishes any stream, with ?key=KEY after its name
   selvage key new amy --as live/amy       a stream key for one channel
   selvage key new club --may play --on live/club --for 30d
   selvage key new zoe --may play --at-once 2     two viewers at a time";

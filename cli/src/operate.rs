@@ -102,7 +102,7 @@ pub(crate) struct Drain {
     /// Wait until all clients have left, at most this long.
     #[arg(long, value_name = "TIME", value_parser = time)]
     wait: Option<Duration>,
-    /// For a preStop hook: `probe serving` goes on passing, as after SIGTERM.
+    /// For a preStop hook: `selvage probe serving` keeps succeeding, as it does after SIGTERM.
     #[arg(long)]
     terminating: bool,
 }
@@ -117,15 +117,15 @@ pub(crate) struct Status {
 /// Disconnect a client, a publisher, an address or the users of a key.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Kick {
-    /// Stream, such as live/a, whose publisher is meant; an address, such as 192.0.2.7 or 10.0.0.0/8; or the name of a
-    /// key.
+    /// A stream such as live/a, to disconnect its publisher; an IP address or network such as 10.0.0.0/8; or the name
+    /// of a key.
     what: String,
-    /// WHAT is one client, as `selvage clients` shows it: edge-0:17.
+    /// Disconnect one client. WHAT is its ID from `selvage clients`, such as edge-0:17.
     #[arg(long)]
     client: bool,
     #[command(flatten)]
     admin: Admin,
-    /// Refuse these clients, by their address or key, for a time.
+    /// Also ban these clients for this time, by their address or key.
     #[arg(long = "for", value_name = "TIME", value_parser = time)]
     time: Option<Duration>,
 }

@@ -10,14 +10,14 @@ use cli_exit::{self as exit, Failure};
 /// Print the completion script of a shell.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Completions {
-    /// Shell.
+    /// The shell that will run the script.
     shell: Shell,
 }
 
 /// Write manual pages, one per command.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Man {
-    /// Existing folder.
+    /// An existing folder for the pages.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 }

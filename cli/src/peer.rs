@@ -57,7 +57,7 @@ const HELP: &str = "\
 Every line of input is sent to all others.
   /connect PEERID   connects to another client, which introduces the others
   /who              lists the others, and the media received from them
-If an edge fails, the chat continues, and the next address is used.";
+If an edge fails, the chat continues, and the next URL is used.";
 
 pub(crate) fn main(command: &Command) -> ExitCode {
     match command {

@@ -22,7 +22,7 @@ use crate::rounds::Rounds;
 use crate::tags::Tags;
 use cli_exit::{self as exit, Failure};
 
-/// Publish an FLV file as a live stream.
+/// Publish an FLV file as a live stream, to one server or several.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = exit::HELP)]
 pub(crate) struct Flags {

@@ -32,7 +32,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Record a stream no longer, even if its publisher asks for it. What is recorded stays.
+    /// Stop recording a stream, even if its publisher asks for a recording. The existing recording stays.
     Stop {
         /// Stream, such as live/a.
         stream: String,
@@ -110,7 +110,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Delete a recording, or one session. If the whole recording is deleted, what is being recorded goes on as a new one.
+    /// Delete a recording, or one session. If a recording is deleted while its stream is live, a new recording begins.
     Delete {
         /// Stream, such as live/a.
         stream: String,

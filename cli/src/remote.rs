@@ -11,16 +11,16 @@ use cli_exit::{self as exit, Failure};
 /// The server and how to connect to it.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Remote {
-    /// Address: rtmp://HOST[:PORT]/APP/STREAM, or rtmps://, rtmfp://, rtmfps://.
+    /// URL of the stream: rtmp://HOST[:PORT]/APP/STREAM, or rtmps://, rtmfp://, rtmfps://.
     #[arg(value_name = "URL")]
     url: String,
-    /// Application, if it cannot be derived from the address.
+    /// Application, if it cannot be derived from the URL.
     #[arg(long)]
     app: Option<String>,
-    /// Stream, if it cannot be derived from the address.
+    /// Stream, if it cannot be derived from the URL.
     #[arg(long)]
     stream: Option<String>,
-    /// Address to use if UDP is blocked [default: the same by RTMP or RTMPS].
+    /// URL to use if UDP is blocked [default: the same URL by RTMP or RTMPS].
     #[arg(long, value_name = "URL")]
     fallback: Option<String>,
     /// Accept any certificate (RTMPS, RTMFPS).

@@ -52,7 +52,8 @@ pub(crate) struct Flags {
 }
 
 const HELP: &str = "\
-No data is replaced: the folder must be new or empty. A bucket is reached with the AWS_ variables.
+No server needs to run. No data is replaced: the folder must be new or empty.
+A bucket is reached with the AWS_ variables.
 Restored pushes are paused until `selvage push start`.";
 
 const PARTIAL: &str = "--partial restores the rest";

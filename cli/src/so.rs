@@ -65,7 +65,8 @@ pub(crate) struct ConnectArgs {
 /// Addresses, the object's name, and further arguments.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct ObjectArgs {
-    /// Edges of one cluster (rtmp://HOST[:PORT]/APP), the object, and the arguments in the usage.
+    /// Edges of one cluster (rtmp://HOST[:PORT]/APP), the name of the object, and the further arguments that the usage
+    /// line shows.
     #[arg(
         value_name = "URL... NAME",
         required = true,

@@ -52,22 +52,24 @@ use crate::task::Boxed;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// HTTP address of the admin interface; none if absent. Port 0 takes a free one.
+    /// The HTTP address of the admin port. Without an address, the node has no admin port. With port 0, the system
+    /// chooses a free port.
     pub listen: Option<SocketAddr>,
-    /// File with the token that each request must carry. Required unless `listen` is on the
-    /// loopback.
+    /// A file with the admin token, which each request must carry. Required with `admin.public`, or if `admin.listen`
+    /// is not a loopback address. `selvage serve` uses `admin.token` in its data folder, and creates that file at its
+    /// first start.
     #[serde(deserialize_with = "crate::config::secret_file")]
     pub token_file: Option<PathBuf>,
-    /// File with a second token, which may only read the API. Needs `token_file`.
+    /// A file with a second token, which may only read the [API](docs/api.md). Needs `admin.token_file`.
     #[serde(deserialize_with = "crate::config::secret_file")]
     pub read_token_file: Option<PathBuf>,
-    /// Whether an edge serves the console and the API to everybody with a token, as `/selvage/admin/` at its
-    /// ports for RTMP and RTMPS.
+    /// Whether an edge also serves the console and the API at its ports for RTMP and RTMPS, as `/selvage/admin/`.
+    /// Requests there need a token.
     pub public: bool,
-    /// Whether `/selvage/admin/` refuses requests that come neither over TLS nor through a trusted proxy. A proxy
-    /// that names the scheme `http` does not count.
+    /// Whether `/selvage/admin/` refuses requests that come neither over TLS nor through a trusted proxy that names the
+    /// scheme `https`. A request for which the proxy names the scheme `http` is refused, too.
     pub require_tls: bool,
-    /// The address of Jaeger's web pages, for links in the console. Read at edges.
+    /// The URL of Jaeger's web pages, for links in the console. Only edges use this key.
     pub trace_url: Option<String>,
 }
 

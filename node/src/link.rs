@@ -69,32 +69,32 @@ pub use tls::{Mutual, Tls};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Timeout for establishing a connection, TLS and the proof of the secret included.
+    /// The time limit for connecting to another node, including TLS and the proof of the secret.
     #[serde(with = "crate::config::duration")]
     pub connect_timeout: Duration,
-    /// How often a quiet link is pinged.
+    /// The interval of pings on an idle connection.
     #[serde(with = "crate::config::duration")]
     pub ping_interval: Duration,
-    /// How long the answer to a ping may take before the link counts as dead.
+    /// How long the answer to a ping may take before the connection counts as lost.
     #[serde(with = "crate::config::duration")]
     pub ping_timeout: Duration,
-    /// HTTP/2 window of a stream, in bytes.
+    /// The HTTP/2 window of a stream.
     #[serde(with = "crate::config::bytes")]
     pub stream_window: u32,
-    /// HTTP/2 window of a connection, in bytes.
+    /// The HTTP/2 window of a connection.
     #[serde(with = "crate::config::bytes")]
     pub connection_window: u32,
-    /// Largest HTTP/2 frame, in bytes, 16 KiB to 16 MiB.
+    /// The size of the largest HTTP/2 frame, from 16 KiB to 16 MiB.
     #[serde(with = "crate::config::bytes")]
     pub frame_size: u32,
-    /// Certificates of links over TCP.
+    /// [Mutual TLS](docs/operations.md#tls) between nodes. Set all three files, or none for unencrypted connections.
     pub tls: Tls,
-    /// File with the secret that all nodes of the cluster share.
+    /// A file with the [secret](docs/clustering.md#the-link-secret) that all edges and origins share.
     pub secret_file: Option<SecretFile>,
-    /// Whether links with nodes that have no secret are still made, as if this node had none. For
-    /// introducing the secret into a running cluster.
+    /// Whether this node also connects with nodes that have no secret. Use this key while you [introduce the
+    /// secret](docs/upgrading.md#introduce-the-link-secret) into a running cluster.
     pub secret_optional: bool,
-    /// Whether an origin accepts peers at public addresses that have neither secret nor certificate.
+    /// Whether an origin accepts nodes at public IP addresses that have neither the secret nor a certificate.
     pub open: bool,
     /// Used if a TCP connection cannot be made directly. The process sets it, not the configuration.
     #[serde(skip)]

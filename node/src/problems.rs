@@ -22,16 +22,16 @@ use crate::metrics::Metrics;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// How long a part may make no progress.
+    /// How long an encoder, a job, a disk or a node may make no progress before that is a problem, from `2s` to `1h`.
     #[serde(with = "crate::config::duration")]
     pub stall: Duration,
-    /// How long a lost publisher or a lost edge is reported.
+    /// How long a lost publisher or a lost edge is reported as a problem.
     #[serde(with = "crate::config::duration")]
     pub remember: Duration,
-    /// How long before its end a certificate is reported.
+    /// A certificate that expires within this time is a problem. The default is 14 days.
     #[serde(with = "crate::config::duration")]
     pub certificate: Duration,
-    /// A disk that will be full within this time is reported.
+    /// A disk that will be full within this time is a problem.
     #[serde(with = "crate::config::duration")]
     pub disk: Duration,
 }

@@ -71,11 +71,11 @@ static CLIENT_ADDRESSES: AtomicBool = AtomicBool::new(false);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Log {
-    /// Log levels, such as `info,edge=debug`. The variable `RUST_LOG` takes precedence.
+    /// Log levels by module, such as `info,selvage_edge=debug`. The variable `RUST_LOG` takes precedence.
     pub filter: String,
-    /// Format of log lines.
+    /// The format of log lines.
     pub format: Format,
-    /// Whether lines are left out, and counted, if one statement writes too many.
+    /// Whether lines that repeat very often are [left out and counted](docs/security.md#log-volume).
     pub limit: bool,
 }
 
@@ -108,7 +108,7 @@ impl Validate for Log {
 pub enum Format {
     /// One readable line, in colour if standard error is a terminal.
     Human,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Json,
 }
 
@@ -116,17 +116,17 @@ pub enum Format {
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Trace {
-    /// The OTLP/gRPC collector, such as `http://collector:4317`. Without one, traces are exported
-    /// only if the `OTEL_*` variables say so.
+    /// The URL of the OTLP/gRPC collector, such as `http://collector:4317`. Without this key, traces are exported only
+    /// if the [`OTEL_*` variables](docs/configuration.md#variables) ask for that.
     pub endpoint: Option<String>,
-    /// The share of successful plays, writes and calls whose traces are exported, 0 to 1. Publishes, jobs and failures always
-    /// are. A trace that a caller started follows the caller's choice.
+    /// The share of successful plays, writes and calls whose traces are exported, from 0 to 1. Publishes, jobs and
+    /// failures are always exported. A trace that a caller has started follows the caller's choice.
     pub sample: f64,
-    /// Whether clients may set the trace of their requests, which is then exported. Not for public
-    /// edges.
+    /// Whether clients may set the trace context of their requests, whose traces are then exported. Do not turn this on
+    /// at public edges.
     pub clients: bool,
-    /// An edge traces one in this many key frames of each published stream, up to the viewers,
-    /// regardless of `sample`. 0 traces only frames that an operator requests. Origins ignore it.
+    /// An edge traces one in this many key frames of each published stream all the way to the viewers, regardless of
+    /// `trace.sample`. With `0`, only frames that an operator requests are traced. Origins ignore this key.
     pub frames: u32,
     /// Whether spans have the IP address and the port of a client.
     pub client_address: bool,

@@ -17,7 +17,7 @@ use origin_config::Config;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(after_help = HELP)]
 pub struct Flags {
-    /// TOML file.
+    /// The configuration file, in TOML.
     #[arg(
         long,
         value_name = "FILE",
@@ -25,37 +25,38 @@ pub struct Flags {
         hide_env_values = true
     )]
     pub config: Option<PathBuf>,
-    /// Name, unique in the cluster [default: origin-0].
+    /// Name of this origin, unique in the cluster (`id`) [default: origin-0].
     #[arg(long)]
     pub id: Option<String>,
-    /// Address for edges and other origins; port 0 takes a free port [default: 0.0.0.0:9350].
+    /// Address for edges and other origins (`listen`); port 0 takes a free port [default: 0.0.0.0:9350].
     #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
-    /// Address for probes and metrics [default: 0.0.0.0:9351].
+    /// Address for probes and metrics (`http`) [default: 0.0.0.0:9351].
     #[arg(long, value_name = "ADDR")]
     pub http: Option<String>,
-    /// Address for the console, the API and commands such as `selvage key`.
+    /// Address for the console, the API and commands such as `selvage key` (`admin.listen`).
     #[arg(long, value_name = "ADDR")]
     pub admin: Option<String>,
-    /// Address for tools that administer Flash Media Server; needs fms_admin.users_file.
+    /// Address for tools that administer Flash Media Server (`fms_admin.listen`); needs `fms_admin.users_file`.
     #[arg(long, value_name = "ADDR")]
     pub fms_admin: Option<String>,
-    /// Folder of the replicated log [default: selvage-data/ID].
+    /// Data folder with the Raft log (`data`) [default: selvage-data/ID].
     #[arg(long, value_name = "DIR")]
     pub data: Option<PathBuf>,
-    /// Number among the founders, from 1 [default: the number at the end of the name, plus 1].
+    /// Number among the initial members, from 1 (`node`) [default: the number at the end of the name, plus 1].
     #[arg(long, value_name = "N")]
     pub node: Option<std::num::NonZeroU64>,
-    /// Founders of the cluster, the same list at all of them: 1=HOST:PORT,2=HOST:PORT,...
+    /// Initial members of the cluster, the same list at all of them (`cluster.peers`): 1=HOST:PORT,2=HOST:PORT,...
     #[arg(long, value_name = "N=ADDR,...", value_delimiter = ',')]
     pub peers: Option<Vec<String>>,
-    /// Addresses of a cluster to join; founders ask them, too, before they found one.
+    /// Addresses of a cluster to join (`cluster.join`). Initial members also ask these origins before they create a
+    /// cluster.
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',')]
     pub join: Option<Vec<String>>,
-    /// Address under which other origins reach this one.
+    /// Address at which other origins reach this one (`cluster.advertise`).
     #[arg(long, value_name = "ADDR")]
     pub advertise: Option<String>,
-    /// Print the configuration and check it, without starting.
+    /// Print the configuration, and try the files, folders and ports that it names, without starting.
     #[arg(long)]
     pub check: bool,
 }

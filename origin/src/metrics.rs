@@ -13,14 +13,14 @@ use origin_service::peers::SharedDirectory;
 
 /// Metrics of the hub.
 pub(crate) fn of_hub(metrics: &Metrics, hub: &Arc<Hub>) {
-    let links = metrics.gauge("selvage_links", "Media links from edges.");
+    let links = metrics.gauge("selvage_links", "Media connections from edges.");
     let streams = metrics.gauge(
         "selvage_origin_streams",
-        "Streams that are published or subscribed here.",
+        "Streams that are published or watched at this origin.",
     );
     let published = metrics.gauge(
         "selvage_origin_streams_published",
-        "Streams that are published here, or in their grace period.",
+        "Streams that are published at this origin, or within `publish_grace`.",
     );
     let backlog = metrics.gauge(
         "selvage_origin_backlog_bytes",
@@ -28,13 +28,13 @@ pub(crate) fn of_hub(metrics: &Metrics, hub: &Arc<Hub>) {
     );
     let frames = metrics.counters(
         "selvage_origin_frames_total",
-        "Media frames: taken into a backlog, sent to edges, ignored as duplicates or without a \
-         publish, skipped because an edge lagged.",
+        "Media frames: `taken` into a backlog, `sent` to edges, `ignored` as duplicates or for \
+         lack of a publish, and `skipped` because an edge lagged.",
         &["what"],
     );
     let bytes = metrics.counters(
         "selvage_origin_media_bytes_total",
-        "Payload of media frames.",
+        "Payload of the media frames received from edges (`in`) and sent to them (`out`).",
         &["direction"],
     );
     let batches = metrics.counter(
@@ -43,7 +43,7 @@ pub(crate) fn of_hub(metrics: &Metrics, hub: &Arc<Hub>) {
     );
     let shed = metrics.counter(
         "selvage_origin_backlogs_shed_total",
-        "Backlogs dropped because the limit on all of them was reached.",
+        "Backlogs dropped because `limits.backlog_total` was reached.",
     );
     let recorded = metrics.counter(
         "selvage_origin_recorded_bytes_total",
@@ -51,7 +51,7 @@ pub(crate) fn of_hub(metrics: &Metrics, hub: &Arc<Hub>) {
     );
     let faulted = metrics.counter(
         "selvage_origin_links_faulted_total",
-        "Links closed because the edge violated the protocol.",
+        "Media connections closed because the edge violated the protocol.",
     );
     let hub = Arc::clone(hub);
     metrics.on_scrape(move || {
@@ -84,22 +84,23 @@ pub(crate) fn of_streams(metrics: &Metrics, settings: Settings, hub: &Arc<Hub>) 
     let about = [
         About {
             name: "selvage_stream_published",
-            help: "1 while this stream is published here, or in its grace period.",
+            help: "1 while the stream is published at this origin, or within `publish_grace`. Needs \
+             `metrics.streams`.",
             grows: false,
         },
         About {
             name: "selvage_stream_edges",
-            help: "Edges that are subscribed to this stream here.",
+            help: "Edges that receive the stream from this origin. Needs `metrics.streams`.",
             grows: false,
         },
         About {
             name: "selvage_stream_frames_total",
-            help: "Media frames added to the backlog of this stream.",
+            help: "Media frames added to the backlog of the stream. Needs `metrics.streams`.",
             grows: true,
         },
         About {
             name: "selvage_stream_media_bytes_total",
-            help: "Payload of the frames of this stream.",
+            help: "Payload of the frames of the stream. Needs `metrics.streams`.",
             grows: true,
         },
     ];
@@ -137,38 +138,45 @@ pub(crate) fn of_raft(metrics: &Metrics, raft: &RaftHandle, lead: &watch::Receiv
         "selvage_raft_member",
         "1 if this origin is a member of the cluster.",
     );
-    let leads = metrics.gauge("selvage_raft_leader", "1 if this origin leads.");
+    let leads = metrics.gauge("selvage_raft_leader", "1 if this origin is the leader.");
     let known = metrics.gauge(
         "selvage_raft_leader_known",
         "1 if this origin knows a leader.",
     );
-    let term = metrics.gauge("selvage_raft_term", "The term of the log.");
+    let term = metrics.gauge("selvage_raft_term", "The current Raft term.");
     let index = metrics.gauges(
         "selvage_raft_index",
-        "The newest entry here: in the log, committed, applied.",
+        "Index of the newest entry in this origin's Raft log (`last`), of the newest `committed` \
+         entry, and of the newest `applied` entry.",
         &["state"],
     );
     let members = metrics.gauges(
         "selvage_raft_members",
-        "Members of the cluster: voters and learners.",
+        "Members of the cluster, with the role `voter` or `learner`.",
         &["role"],
     );
     let silent = metrics.gauge(
         "selvage_raft_voters_silent",
-        "Voters that do not answer the leader; only on the leader.",
+        "Voters that do not answer the leader, for example because they have no pod. 0 at \
+         origins that are not the leader.",
     );
     let lag = metrics.gauge(
         "selvage_raft_follower_lag_entries",
-        "How far the slowest member is behind the leader; only on the leader.",
+        "Raft log entries by which the slowest member lags the leader. 0 at origins that are not \
+         the leader.",
     );
     let queued = metrics.gauge(
         "selvage_raft_commands_queued",
-        "Commands queued for proposal here.",
+        "Commands that wait at this origin to be proposed.",
     );
-    let attached = metrics.gauge("selvage_edges_attached", "Edges that are attached here.");
+    let attached = metrics.gauge(
+        "selvage_edges_attached",
+        "Edges that use this origin for shared objects and claims.",
+    );
     let ledger = metrics.gauges(
         "selvage_ledger_entries",
-        "Entries of the replicated state by kind.",
+        "Entries of the replicated state. The kind is `edge`, `session`, `object`, `stream` or \
+         `instance`.",
         &["kind"],
     );
     let weight = metrics.gauge("selvage_ledger_object_bytes", "Size of all shared objects.");
@@ -232,10 +240,13 @@ pub(crate) fn of_apps(metrics: &Metrics, apps: Apps) {
         "selvage_app_instances",
         "Instances of applications that run here.",
     );
-    let clients = metrics.gauge("selvage_app_clients", "Their clients.");
+    let clients = metrics.gauge(
+        "selvage_app_clients",
+        "Clients of the instances of applications that run here.",
+    );
     let failures = metrics.counter(
         "selvage_app_failures_total",
-        "How often scripts have failed here.",
+        "Errors in the scripts of applications at this origin.",
     );
     metrics.on_scrape(move || {
         let (running, connected, failed) = apps.counts();
@@ -254,7 +265,8 @@ pub(crate) fn of_jobs(
 ) {
     let unserved = metrics.gauge(
         "selvage_jobs_without_worker",
-        "Jobs that no worker can run, if this origin leads.",
+        "Jobs with the error `no_worker`, which no edge can run. 0 at origins that are not the \
+         leader.",
     );
     metrics.on_scrape(move || {
         let is_leader = lead.borrow().here;
@@ -275,11 +287,12 @@ pub(crate) fn of_copies(metrics: &Metrics, repair: origin_recorder::Repair) {
     );
     let unverified = metrics.gauge(
         "selvage_recording_segments_unverified",
-        "Recording segments that this origin has found or that have changed, and that it has yet to verify.",
+        "New or changed recording segments that this origin has found and has yet to verify.",
     );
     let comparisons = metrics.counter(
         "selvage_recording_comparisons_total",
-        "Times that this origin has listed the segments of a recording for the repair.",
+        "Times that this origin has listed the segments of a recording for the repair, because \
+         digests were not enough.",
     );
     metrics.on_scrape(move || {
         let health = repair.health(0);
@@ -294,13 +307,14 @@ pub(crate) fn of_copies(metrics: &Metrics, repair: origin_recorder::Repair) {
 pub(crate) fn of_directory(metrics: &Metrics, directory: SharedDirectory) {
     let shown = metrics.counters(
         "selvage_directory_lookups_total",
-        "Lookups of peers: asked by edges, hit, miss, forwarded to the peer's edge; and \
-         peers left out because the directory was full.",
+        "Lookups of RTMFP peers: `asked` by edges, with the result `hit` or `miss`, and \
+         `forwarded` to the peer's edge. `left_out` counts peers that did not fit into the \
+         directory.",
         &["what"],
     );
     let groups = metrics.gauges(
         "selvage_directory_groups",
-        "RTMFP groups in the cluster, and their members.",
+        "RTMFP `groups` in the cluster, and their `members`.",
         &["what"],
     );
     let neighbours = metrics.counter(

@@ -41,7 +41,7 @@ pub struct Flags {
 
 const HELP: &str = "\
 Everything runs on this machine over the loopback: an origin, one edge after the other, and players that connect, play
-until the first frame, and leave. The CPU time is that of the edge. The back end answers after 50 ms.";
+until the first frame, and leave. The CPU time is that of the edge. The authorization webhook answers after 50 ms.";
 
 /// How long the back end takes.
 const BACK_END_TIME: Duration = Duration::from_millis(50);

@@ -86,14 +86,14 @@ pub(crate) enum Destination {
 /// The commands about a rule of which a channel has at most one. `A` has the arguments of `set`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum One<A: clap::Args> {
-    /// Set it, in place of the one before.
+    /// Set this rule of the channel, or replace the previous one.
     Set {
         #[command(flatten)]
         channel: Named,
         #[command(flatten)]
         rule: A,
     },
-    /// Remove it.
+    /// Remove this rule of the channel.
     Remove(Named),
 }
 

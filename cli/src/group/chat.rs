@@ -27,7 +27,7 @@ Every line of input is sent to all members.
   /to ID TEXT       sends to one member; the others pass it on. Without such a member it is dropped
   /next TEXT        sends to the next member on the ring; /previous to the one before
   /neighbours TEXT  sends to all neighbours
-If an edge fails, the group continues, and the next address is used.";
+If an edge fails, the group continues, and the next URL is used.";
 
 /// Send a message to all members of a group.
 #[derive(Clone, Debug, clap::Args)]

@@ -20,7 +20,7 @@ use cli_exit::{self as exit, Failure};
 /// The flags of every command that uses the admin API.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Admin {
-    /// Address of the node's `admin.listen`.
+    /// Address of a node's admin port (`admin.listen`).
     #[arg(
         long,
         value_name = "ADDR",
@@ -30,7 +30,8 @@ pub(crate) struct Admin {
         default_value = ADMIN
     )]
     admin: Setting<SocketAddr>,
-    /// File with the node's admin token [default: that of selvage serve, for a node on this machine].
+    /// File with the admin token [default: for a node on this machine, selvage-data/admin.token or else
+    /// /var/lib/selvage/admin.token].
     #[arg(
         long,
         value_name = "FILE",

@@ -239,9 +239,10 @@ impl Peers {
     pub fn watch(&self, metrics: &Metrics) {
         let shown = metrics.counters(
             "selvage_rtmfp_introductions_total",
-            "Hellos for RTMFP peers by outcome. lookup: received; here, elsewhere, miss: the peer is at \
-             this edge, at another, or unknown; forwarded: sent to a peer of this edge; refused: \
-             forbidden by rtmfp.peers; limited: dropped by a rate limit.",
+            "Requests for RTMFP peers. `lookup`: all requests; `here`, `elsewhere`, `miss`: the \
+             peer is at this edge, at another edge, or unknown; `forwarded`: sent to a peer of \
+             this edge; `refused`: forbidden by `rtmfp.peers`; `limited`: dropped by a rate \
+             limit.",
             &["what"],
         );
         self.counts.answers.0.get_or_init(|| {
@@ -253,13 +254,14 @@ impl Peers {
         });
         let groups = metrics.gauges(
             "selvage_rtmfp_groups",
-            "RTMFP groups with members at this edge, and these members.",
+            "RTMFP `groups` that have members at this edge, and these `members`.",
             &["what"],
         );
         let members = metrics.counters(
             "selvage_rtmfp_group_members_total",
-            "Members of RTMFP groups by event. joined, refused: when they joined; told: of a new \
-             neighbour; limited: not told, because there were too many at once.",
+            "Events of members of RTMFP groups. `joined`, `refused`: a client asked to join; \
+             `told`: a member was told of a new neighbour; `limited`: a member was not told, \
+             because there were too many at once.",
             &["what"],
         );
         let group_counts = self.group_counts.clone();

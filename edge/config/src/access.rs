@@ -17,20 +17,21 @@ pub use self::bitrate::Bitrate;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
-    /// Whether clients from other machines may publish and write without a key if no rule is about that.
+    /// Whether clients on other machines may publish and write without a key, unless a rule covers that action.
     pub open: bool,
-    /// Whether clients on this machine may publish and write without a key if no rule is about that. Turn it off behind
-    /// a TCP proxy or a sidecar, whose clients all seem to be on this machine.
+    /// Whether [local clients](docs/security.md#local-clients) may publish and write without a key, unless a rule
+    /// covers that action. Turn this off behind a TCP proxy or a sidecar, whose clients all seem to be local.
     pub trust_loopback: bool,
-    /// Applications whose HTTP viewers are not presented to the script; `*` is all of them.
+    /// Applications whose HTTP viewers are not presented to the application's [script](docs/applications.md#access).
+    /// `*` stands for all applications.
     pub http_without_script: Vec<String>,
     /// Networks whose clients are refused.
     pub refuse: Vec<String>,
-    /// Rules. One that allows a request is enough.
+    /// Rules that allow actions. A request is allowed if it meets all conditions of one rule.
     pub allow: Vec<Allow>,
-    /// Tokens that another server signs.
+    /// [JSON Web Tokens](docs/access.md#links-for-some-viewers-tokens) that another server signs.
     pub tokens: TokenRules,
-    /// A back end that decides.
+    /// The [authorization webhook](docs/back-ends.md), which decides the requests that no rule and no token allows.
     pub ask: Ask,
     /// Whether `objects.write` limits what clients may write.
     #[serde(skip)]
@@ -56,13 +57,14 @@ impl Default for Access {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TokenRules {
-    /// What needs a token, unless a rule allows it.
+    /// The actions that require a token unless a rule allows them, such as `play`. The values are those of
+    /// `access.allow.may`.
     pub about: Vec<May>,
-    /// A file with the public key of the signer in PEM, with a JSON Web Key Set, or with shared secrets, one in
-    /// each line; read again when it changes.
+    /// A file with the signer's public keys in PEM, with a JSON Web Key Set, or with shared secrets, one in each line.
+    /// The edge reloads the file when it changes.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub key_file: Option<PathBuf>,
-    /// The address at which the signer publishes its JSON Web Key Set.
+    /// The URL of the signer's JSON Web Key Set, instead of `key_file`.
     #[serde(serialize_with = "ask::without_secrets")]
     pub key_url: Option<Secret>,
     /// A file with the authorities that sign the certificate of `key_url`, instead of those that browsers trust.
@@ -76,39 +78,41 @@ pub struct TokenRules {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allow {
-    /// What it allows.
+    /// The actions that the rule allows.
     pub may: Vec<May>,
-    /// The streams or objects that it is about: `live`, `live/cam*`, `chat/*/messages`.
+    /// The streams or objects that the rule covers, such as `live`, `live/cam*` or `chat/*/messages`.
     pub on: Option<String>,
-    /// A key that must be presented.
+    /// A key that the client must present.
     pub key: Option<Secret>,
-    /// A file with such keys, one in each line; read again when it changes.
+    /// A file with keys, one in each line, of which the client must present one. The edge reloads the file when it
+    /// changes.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub key_file: Option<PathBuf>,
-    /// A user that encoders log in as.
+    /// The user as whom an encoder must [log in](docs/access.md#user-and-password).
     pub user: Option<String>,
     /// The password of this user.
     pub password: Option<Secret>,
-    /// A file with the password, or several, one in each line; read again when it changes.
+    /// A file with the user's password, or with several passwords, one in each line. The edge reloads the file when it
+    /// changes.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub password_file: Option<PathBuf>,
-    /// Networks of the client.
+    /// Networks, one of which must contain the client's IP address.
     pub from: Vec<String>,
-    /// Pages that the player runs on.
+    /// Web origins, one of which the player must name as its referrer.
     pub page: Vec<String>,
-    /// The public name of a stream whose key is its stream key.
+    /// The public name of the stream. The encoder uses the rule's key as its stream key, and viewers play this name.
     #[serde(rename = "as")]
     pub name: Option<String>,
-    /// How many streams may be published and played with one key, as one user or from one address at a time, over all
-    /// edges.
+    /// How many streams may be published and played with one key at a time, over all edges. A rule without a key counts
+    /// per user, or else per IP address.
     pub at_once: Option<u32>,
-    /// How much a publisher may send.
+    /// The highest bit rate that a publisher may send, such as `8M`.
     pub bitrate: Option<Bitrate>,
-    /// The slots that may be incremented or appended to; all if there is none.
+    /// The slots that clients may increment or append to. An empty list allows all slots.
     pub slots: Vec<String>,
     /// The greatest amount of an increment, which must then be a whole number from 1.
     pub step: Option<u32>,
-    /// The maximum length of lists that clients append to, whatever they ask for.
+    /// The maximum length of the lists that clients append to, regardless of the length that a client asks for.
     pub keep: Option<u32>,
     /// How many increments, appends and changes of presence one connection may make per second.
     pub rate: Option<u32>,
@@ -122,7 +126,7 @@ pub enum May {
     Publish,
     /// Play streams.
     Play,
-    /// Use shared objects.
+    /// Read shared objects.
     Read,
     /// Change shared objects.
     Write,

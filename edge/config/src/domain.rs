@@ -14,10 +14,11 @@ use super::Config;
 pub struct Acme {
     /// The URL of the certificate authority's ACME directory.
     pub directory: String,
-    /// A PEM file with the roots that sign the certificate of `directory`; those of browsers and the system if absent.
+    /// A PEM file with the authorities that sign the certificate of `acme.directory`, instead of those that browsers
+    /// and the system trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
-    /// Plain HTTP, for the authority's challenges and for the redirect to HTTPS.
+    /// The address for plain HTTP, which serves the authority's challenges and the redirect to HTTPS.
     pub listen: SocketAddr,
 }
 

@@ -13,18 +13,18 @@ use super::{KeyFileError, read_file};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Group {
-    /// The groupspec, which may hold a password.
+    /// The groupspec, which may contain a password.
     pub groupspec: Option<Secret>,
-    /// A file with the groupspec, instead.
+    /// A file with the groupspec, instead of `groupspec`. The edge reads the file when it starts.
     #[serde(default, deserialize_with = "node::config::secret_file")]
     pub groupspec_file: Option<PathBuf>,
     /// Which way the stream goes.
     pub direction: Direction,
     /// The stream of the cluster, such as `live/film`.
     pub stream: String,
-    /// The stream's name in the group; the last part of `stream` if absent.
+    /// The stream's name in the group; by default the last part of `stream`.
     pub name: Option<String>,
-    /// The UDP port of the edge as a member. With 0, the system chooses one.
+    /// The UDP port at which the edge takes part in the group. With `0`, the system chooses a port.
     #[serde(default)]
     pub port: u16,
 }

@@ -18,23 +18,27 @@ use super::groups::Unusable;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Jobs {
-    /// Whether it runs any.
+    /// Whether this edge is a [worker](docs/jobs.md#workers), which runs jobs.
     pub worker: bool,
-    /// The hosts that rules from the API may name.
+    /// The [hosts](docs/jobs.md#secrets) that rules from the API, the console and commands may name. `*` allows all
+    /// hosts.
     pub hosts: Vec<String>,
-    /// Whether they may also name any host that the operator confirms.
+    /// Whether rules from the API, the console and commands may also name any host that the operator
+    /// [confirms](docs/jobs.md#secrets).
     pub confirm_hosts: bool,
-    /// FFmpeg; the one on `PATH` if absent.
+    /// The program [FFmpeg](docs/jobs.md#ffmpeg); by default the one on the search path.
     #[serde(deserialize_with = "node::config::path")]
     pub ffmpeg: Option<PathBuf>,
-    /// Streams that it transcodes at a time.
+    /// The maximum number of streams whose video this edge transcodes at a time.
     pub transcodes: usize,
-    /// Arguments of FFmpeg that replace those for x264.
+    /// Arguments of FFmpeg that [replace those for x264](docs/adaptive-bitrate.md#transcode).
     pub encoder: Vec<String>,
-    /// The folder with the images that fallback rules from the API may name.
+    /// The folder with the images that [fallback rules](docs/on-air.md#add-a-fallback) from the API and commands may
+    /// name. `selvage serve` uses `images` in its data folder.
     #[serde(deserialize_with = "node::config::path")]
     pub images: Option<PathBuf>,
-    /// How long a neutral image covers a stream that has a push and no fallback rule. 0 turns that off.
+    /// How long a neutral image [stays on air](docs/on-air.md#add-a-fallback) after the encoder is lost, for a stream
+    /// that has a push and no fallback rule. `0s` turns this off.
     #[serde(with = "node::config::duration")]
     pub default_fallback: Duration,
 }
@@ -43,26 +47,26 @@ pub struct Jobs {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Push {
-    /// Its name in the status and in metrics.
+    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// A stream, or a pattern.
+    /// Required: a stream, or a [pattern](docs/jobs.md#rules).
     pub streams: String,
-    /// The destination.
+    /// The [URL of the destination](docs/restream.md#url-and-key). Either this key or `url_file` is required.
     pub url: Option<Secret>,
-    /// A file with it, instead.
+    /// A file with the URL, instead of `url`.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub url_file: Option<PathBuf>,
     /// The stream key, unless the URL ends with it.
     pub key: Option<Secret>,
-    /// A file with it, instead.
+    /// A file with the stream key, instead of `key`.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub key_file: Option<PathBuf>,
-    /// The authorities for RTMPS, instead of those that browsers trust.
+    /// A file with the authorities that sign the destination's certificate, instead of those that browsers trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
     /// A rendition that is sent instead of the source.
     pub rendition: Option<String>,
-    /// Whether silence replaces missing audio; true if absent.
+    /// Whether [silence](docs/restream.md#silence) replaces missing audio, which it does unless this key is `false`.
     pub silence: Option<bool>,
 }
 
@@ -70,29 +74,31 @@ pub struct Push {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Pull {
-    /// Its name in the status and in metrics.
+    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// A stream, or a pattern if it is on demand.
+    /// Required: a stream, or with `on_demand` also a [pattern](docs/jobs.md#rules).
     pub streams: String,
-    /// The source.
+    /// The [URL of the source](docs/cameras.md). Either this key or `url_file` is required.
     pub url: Option<Secret>,
-    /// A file with it, instead. Further lines are fallbacks.
+    /// A file with the URL, instead of `url`. Further lines are spare URLs.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub url_file: Option<PathBuf>,
-    /// Sources that are tried if the first one fails.
+    /// Spare URLs, which are tried in turn if `url` fails.
     pub fallback: Vec<Secret>,
-    /// Whether it runs only while the stream has viewers.
+    /// Whether the pull runs [only while the stream has viewers](docs/cameras.md#only-while-somebody-watches).
     pub on_demand: bool,
-    /// The authorities for RTMPS and HTTPS.
+    /// A file with the authorities that sign the certificate of an `rtmps` or `https` source, instead of those that
+    /// browsers trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
-    /// Whether the audio stays as it is, instead of being converted to AAC.
+    /// Whether the audio of an RTSP, HLS or SRT source is kept as it is, instead of being converted to AAC.
     pub copy_audio: bool,
     /// Whether the stream is published without the source's audio.
     pub drop_audio: bool,
-    /// The variant of an HLS source, such as `720p`, if it is not the best one.
+    /// The [variant of an HLS source](docs/hls-sources.md#variants), such as `720p`; by default the best one.
     pub variant: String,
-    /// Its priority among the sources of the stream, from 1 to 9.
+    /// The [priority](docs/on-air.md#add-a-backup-encoder) of this pull among the sources of the stream, from 1 (the
+    /// main source) to 9.
     pub priority: Option<u64>,
 }
 
@@ -100,17 +106,20 @@ pub struct Pull {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Renditions {
-    /// Its name in the status and in metrics.
+    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// A stream, or a pattern.
+    /// Required: a stream, or a [pattern](docs/jobs.md#rules).
     pub streams: String,
-    /// What FFmpeg makes of them.
+    /// The renditions that FFmpeg makes: `true` for the [default ladder](docs/adaptive-bitrate.md#transcode), or a list
+    /// of your own.
     pub transcode: Transcode,
-    /// Whether FFmpeg converts audio that HLS cannot carry. Transcoding includes that.
+    /// Whether FFmpeg [converts audio](docs/adaptive-bitrate.md#convert-audio) that HLS cannot carry. Transcoding
+    /// includes this conversion.
     pub convert_audio: bool,
-    /// Publishes with these endings are renditions.
+    /// Publishes whose names have these endings are [renditions of the
+    /// stream](docs/adaptive-bitrate.md#several-publishes).
     pub suffixes: Vec<String>,
-    /// The languages of the audio tracks.
+    /// The [language tags](docs/adaptive-bitrate.md#languages) of the audio tracks.
     pub languages: Vec<String>,
 }
 
@@ -118,23 +127,23 @@ pub struct Renditions {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Fallback {
-    /// Its name in the status and in metrics.
+    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// A stream, or a pattern.
+    /// Required: a stream, or a [pattern](docs/jobs.md#rules).
     pub streams: String,
-    /// A VOD file, such as `vod/break`.
+    /// A VOD file that is played in a loop, such as `vod/break`.
     pub file: String,
-    /// A PNG or JPEG file.
+    /// A PNG or JPEG file that is shown.
     #[serde(deserialize_with = "node::config::path")]
     pub image: Option<PathBuf>,
-    /// Another live stream.
+    /// Another live stream that is shown.
     pub stream: String,
-    /// How long the fallback stays on air; 10 minutes if absent.
+    /// How long the fallback stays on air; by default 10 minutes.
     #[serde(with = "node::config::duration_option")]
     pub duration: Option<Duration>,
-    /// Whether it stays on air until an encoder returns.
+    /// Whether the fallback stays on air until an encoder returns, instead of for `duration`.
     pub always: bool,
-    /// Whether it also follows an encoder that has ended the stream on purpose.
+    /// Whether the fallback also goes on air after an encoder has ended the stream on purpose.
     pub after_end: bool,
 }
 
@@ -152,11 +161,11 @@ pub enum Transcode {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rung {
-    /// Its name in URLs; `720p` for a height of 720 if absent.
+    /// The rendition's name in URLs; by default its height and `p`, such as `720p`.
     pub name: Option<String>,
-    /// Its shorter side, in pixels.
+    /// The length of the video's shorter side, in pixels.
     pub height: u16,
-    /// Of its video.
+    /// The bit rate of the video, such as `3M`.
     pub bitrate: Bitrate,
 }
 

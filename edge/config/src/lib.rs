@@ -39,65 +39,70 @@ pub use self::webrtc::{Convert, Webrtc};
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// The edge's name, unique in the cluster. Empty means `edge-HOST-PORT`, with the port for RTMP.
+    /// The name of this edge, unique in the cluster; by default `edge-HOST-PORT`, with the port for RTMP. An edge waits
+    /// while another running edge has its name.
     pub id: String,
-    /// Addresses of origins: `host:port`, `unix:/path`, or `dns:name:port` for all records of a name, which
-    /// is resolved periodically.
+    /// Required: the addresses of origins, as `host:port`, `unix:/path`, or `dns:name:port` for all addresses of a
+    /// name, which is resolved periodically. The edge [learns the other origins](docs/clustering.md#links-of-edges)
+    /// from these.
     pub origins: Vec<String>,
-    /// Threads that serve clients; 0 is one per core.
+    /// The number of threads that serve clients, at most 256. `0` is one per core.
     pub shards: usize,
     /// How long clients may stay connected while the edge drains.
     #[serde(with = "node::config::duration")]
     pub drain_grace: Duration,
-    /// Listeners.
+    /// The addresses at which the edge listens. With port 0, the system chooses a free port, which is printed.
     pub listen: Listen,
-    /// RTMPS certificates.
+    /// The certificate for `listen.rtmps`.
     pub tls: Tls,
-    /// The DNS name for which `selvage serve` gets a certificate.
+    /// Only for `selvage serve`: the DNS name for which it [gets a certificate](docs/https.md). A domain also [changes
+    /// some defaults](docs/https.md#what-a-domain-changes).
     pub domain: Option<String>,
-    /// The certificate authority for `domain`.
+    /// The certificate authority that issues the certificate for `domain`.
     pub acme: Acme,
-    /// Streams over HTTP.
+    /// Streams and pages for browsers.
     pub http: Http,
-    /// RTMFP clients.
+    /// Clients that use [RTMFP](docs/rtmfp.md).
     pub rtmfp: Rtmfp,
-    /// SRT clients.
+    /// Encoders and players that use [SRT](docs/srt.md).
     pub srt: Srt,
-    /// WHIP and WHEP.
+    /// Encoders and players that use [WebRTC](docs/webrtc.md).
     pub webrtc: Webrtc,
-    /// Streams that are exchanged with RTMFP groups.
+    /// Streams that the cluster feeds into [RTMFP groups](docs/groups.md#streams-of-the-cluster), or takes from them.
     pub groups: Vec<Group>,
-    /// How this edge runs pushes, pulls and transcodes.
+    /// How this edge runs [jobs](docs/jobs.md): pushes, pulls, transcodes and fallbacks.
     pub jobs: Jobs,
-    /// Streams that are sent to other servers.
+    /// Rules that [send streams to other servers](docs/restream.md).
     pub push: Vec<Push>,
-    /// Streams that come from other servers, cameras and SRT encoders.
+    /// Rules that [publish streams of other servers, cameras and SRT encoders](docs/cameras.md).
     pub pull: Vec<Pull>,
-    /// The variants of streams in HLS.
+    /// Rules that give streams [several qualities](docs/adaptive-bitrate.md).
     pub renditions: Vec<Renditions>,
-    /// What is on air while no encoder of a stream is.
+    /// Rules for the [fallback](docs/on-air.md#add-a-fallback) that viewers see while no encoder sends. A rule without
+    /// `file`, `image` and `stream` shows a neutral image.
     pub fallback: Vec<Fallback>,
-    /// Who may publish, play, read and write.
+    /// [Who may publish, play, read and write](docs/access.md). Everybody may play and read the streams and objects
+    /// that no rule covers.
     pub access: Access,
-    /// Players.
+    /// How streams are delivered to viewers.
     pub play: Play,
-    /// Publishers.
+    /// How the edge treats publishers.
     pub publish: Publish,
-    /// Shared objects.
+    /// How clients use [shared objects](docs/shared-objects.md).
     pub objects: Objects,
-    /// Windows, pings and certificates of the links to origins.
+    /// The connections between nodes.
     pub link: node::link::Settings,
-    /// Limits.
+    /// [Limits](docs/limits.md) for the clients of this edge.
     pub limits: Limits,
-    /// The listener for operators.
+    /// The [admin port](docs/operations.md#administration), which serves the console, the API and commands.
     pub admin: node::admin::Settings,
-    /// Metrics of single streams.
+    /// Optional [metrics](docs/metrics.md).
     pub metrics: node::metrics::Settings,
-    /// When a lack of progress is a problem.
+    /// The [timeouts](docs/problems.md#timeouts) of problems. Give all nodes the same values.
     pub problems: node::problems::Settings,
-    /// Logging.
+    /// The [log](docs/observability.md#logs) on standard error.
     pub log: node::telemetry::Log,
-    /// Traces.
+    /// The export of [traces](docs/observability.md#traces).
     pub trace: node::telemetry::Trace,
 }
 
@@ -105,24 +110,27 @@ pub struct Config {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Listen {
-    /// RTMP.
+    /// The address for RTMP. Browsers and HLS players use this port, too.
     pub rtmp: SocketAddr,
-    /// RTMP over TLS; off if absent.
+    /// The address for RTMP over TLS, and for HTTPS. Needs a certificate from the table `tls`, or a `domain`.
     pub rtmps: Option<SocketAddr>,
-    /// Whether RTMP and RTMPS clients connect through load balancers that send a PROXY header (version 1 or
-    /// 2): `true`, or the networks of the load balancers. Connections without a header are then refused.
+    /// Whether RTMP and RTMPS clients connect through [load balancers](docs/operations.md#load-balancers) that send a
+    /// PROXY header (version 1 or 2): `true`, or the networks of the load balancers. Connections without a header are
+    /// then refused.
     pub proxy_protocol: Trust,
-    /// The networks of HTTP proxies whose `X-Forwarded-For`, `Forwarded` or `X-Real-IP` names the client.
+    /// The networks of [HTTP proxies](docs/reverse-proxy.md) whose header `X-Forwarded-For`, `Forwarded` or `X-Real-IP`
+    /// names the client.
     pub trusted_proxies: Vec<String>,
-    /// Whether clients may use RTMPE at the ports for RTMP. It protects nothing.
+    /// Whether old players may use [RTMPE](docs/streams.md#rtmp-inside-http) at the ports for RTMP. Its encryption
+    /// protects nothing.
     pub rtmpe: bool,
-    /// RTMFP, over UDP; the address of RTMP if absent.
+    /// The UDP address for RTMFP; by default the address of `listen.rtmp`.
     pub rtmfp: Option<SocketAddr>,
-    /// SRT, over UDP; the address of RTMP if absent. It may be that of RTMFP.
+    /// The UDP address for SRT; by default the address of `listen.rtmp`. SRT and RTMFP can share an address.
     pub srt: Option<SocketAddr>,
-    /// WebRTC by UDP; the address for RTMP if absent.
+    /// The UDP address for WebRTC; by default the address of `listen.rtmp`.
     pub webrtc: Option<SocketAddr>,
-    /// HTTP: probes, metrics, and streams if `http.streams` is `true`.
+    /// The HTTP address for probes and metrics. It also serves streams if `http.streams` is `true`.
     pub http: SocketAddr,
 }
 
@@ -130,21 +138,24 @@ pub struct Listen {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Http {
-    /// Whether browsers get live streams: at the ports for RTMP unless it is `false`, and beside probes and metrics only if
-    /// it is `true`.
+    /// Where browsers and HLS players [get live streams](docs/streams.md#watching-over-http). By default they get them
+    /// at the ports for RTMP. `true` adds `listen.http`, and `false` turns streams over HTTP off.
     pub streams: Option<bool>,
-    /// Whether the page at `/` shows what is live in the whole cluster, to everybody who reaches it.
+    /// Whether `/` is a [public list](docs/pages.md) of the cluster's nodes, and of the streams that the visitor may
+    /// play. For the operators' console, see `admin.listen`.
     pub console: bool,
-    /// Pages of other hosts that may connect to shared objects and streams by RTMP over a WebSocket; `*` is all.
+    /// Other web origins, such as `https://www.example.com`, whose pages may [connect to the edge](docs/web-client.md)
+    /// and use [rules by network](docs/security.md#caches-and-other-websites). `*` allows all.
     pub pages: Vec<String>,
-    /// A `node_modules` folder with hls.js and mpegts.js for the player page, or `none`. If absent,
-    /// `/usr/share/selvage/web` is used if it exists.
+    /// A `node_modules` folder with [hls.js and mpegts.js](docs/streams.md#player-libraries) for the player page, or
+    /// the word `none`. By default `/usr/share/selvage/web` is used if it exists.
     #[serde(deserialize_with = "node::config::path")]
     pub player_libraries: Option<PathBuf>,
-    /// A JSON file with translations or other words for the viewers' page.
+    /// A JSON file with [translations or other words](docs/pages.md#languages) for the viewers' page.
     #[serde(deserialize_with = "node::config::path")]
     pub words: Option<PathBuf>,
-    /// How viewers reach the edges, such as `https://tv.example.com`, for the links in the console.
+    /// The URL at which viewers reach the edges, such as `https://tv.example.com`. The [console](docs/console.md)
+    /// builds its links from this URL.
     pub public_url: Option<String>,
 }
 
@@ -152,17 +163,17 @@ pub struct Http {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rtmfp {
-    /// Whether RTMFP is served.
+    /// Whether RTMFP clients may connect.
     pub enabled: bool,
-    /// Which clients are introduced to clients of this edge, to connect to them directly.
+    /// Which clients are introduced to the clients of this edge, so that they can connect to each other directly.
     pub peers: Introductions,
-    /// Whether clients may join groups. Their members are introduced to each other as `peers` allows.
+    /// Whether clients may join groups. The members of a group are introduced to each other as `rtmfp.peers` allows.
     pub groups: bool,
     /// A key that clients must present: as an argument of `connect`, as a segment of their URL's path, or as
-    /// `developerKey` in its query. No key is needed if absent.
+    /// `developerKey` in its query.
     pub developer_key: Option<Secret>,
-    /// How long a live video frame is worth sending to a player. After that time it is dropped, and so is video up to the
-    /// next key frame. Audio has 1.5 times as long, and key frames 2.5 times.
+    /// The time after which a live video frame that has not reached a player is [dropped](docs/rtmfp.md#network),
+    /// together with the video up to the next key frame. Audio frames have 1.5 times as long, and key frames 2.5 times.
     #[serde(with = "node::config::duration")]
     pub late_after: Duration,
 }
@@ -184,13 +195,14 @@ pub enum Introductions {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tls {
-    /// PEM certificate chain; reloaded when it changes.
+    /// A PEM file with the certificate chain. The edge reloads the file when it changes.
     #[serde(deserialize_with = "node::config::path")]
     pub cert: Option<PathBuf>,
-    /// PEM private key.
+    /// A PEM file with the private key. The edge reloads the file when it changes.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub key: Option<PathBuf>,
-    /// Generate a certificate for this run, for trials: clients cannot verify it.
+    /// Whether the edge creates a certificate at each start. This is for trials, because clients cannot verify such a
+    /// certificate.
     pub self_signed: bool,
 }
 
@@ -198,26 +210,29 @@ pub struct Tls {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Play {
-    /// What frames of a stream wait for, so that several leave in one system call.
+    /// When media is sent to viewers. `picture` sends each video frame at once, and audio with the next video frame, at
+    /// most 40 ms later. A time of up to `1s`, such as `40ms`, collects all frames for that long, which takes less CPU
+    /// with large audiences. `0s` sends every frame at once.
     pub coalesce: Coalesce,
-    /// Chunk size towards clients, bytes.
+    /// The size of the RTMP chunks that clients receive, from 128 to 65536 bytes.
     pub chunk_size: u32,
-    /// How long a stream stays subscribed after its last viewer.
+    /// How long the edge keeps receiving a stream after its last viewer has left. HLS viewers count until 30 s after
+    /// their last request.
     #[serde(with = "node::config::duration")]
     pub linger: Duration,
-    /// How long viewers wait for a publisher that was lost, before they are notified of the end.
+    /// How long viewers wait for the next publisher after a publisher was lost. Then they are notified of the end.
     #[serde(with = "node::config::duration")]
     pub interrupted: Duration,
-    /// How long viewers wait for the next publisher after one that ended its stream, before they are
-    /// notified of the end.
+    /// How long viewers wait for the next publisher after a publisher has ended its stream. Then they are notified of
+    /// the end.
     #[serde(with = "node::config::duration")]
     pub republish_wait: Duration,
-    /// How far behind the live point a viewer may join, to begin with a key frame. If the newest
-    /// key frame is older, the viewer gets sound at once and pictures from the next key frame.
+    /// The greatest age of the key frame that a new viewer begins with, at most `10s`. If the newest key frame is
+    /// older, the viewer gets audio at once, and video from the next key frame.
     #[serde(with = "node::config::duration")]
     pub join_age: Duration,
-    /// Streams, such as `live/*`, whose players wait for a publisher even if there is a recording of that name. Players
-    /// that ask for a recording still get it.
+    /// Streams, such as `live/*`, whose RTMP players wait for a publisher instead of getting the recording of that
+    /// name. Players that ask for a recording still get it, among them librtmp without `live=1`.
     pub live_only: Vec<String>,
 }
 
@@ -225,18 +240,22 @@ pub struct Play {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Publish {
-    /// What frames of a stream wait for, so that several leave for the origin in one message.
+    /// When media is sent to the origin, with the values of `play.coalesce`. A time delays the stream for all viewers,
+    /// and [takes less CPU](docs/streams.md#latency-and-cpu) at the origin and at all edges.
     pub coalesce: Coalesce,
-    /// How long a publish is kept while no origin carries it.
+    /// How long a publisher stays connected while no origin accepts its stream.
     #[serde(with = "node::config::duration")]
     pub keep: Duration,
-    /// How long a client waits for permission to publish while no origin answers.
+    /// How long a client waits for the right to publish. Keep this longer than `cluster.edge_lease` of the origins,
+    /// because a lost edge may hold the name. A client waits at least one second longer than `publish.timeout`.
     #[serde(with = "node::config::duration")]
     pub wait: Duration,
-    /// How long a publisher may be silent when another client wants its name, before it counts as gone.
+    /// How long a publisher may be silent before another client gets its stream name. The time is 0.5 s if both have
+    /// the same IP address and use the same edge.
     #[serde(with = "node::config::duration")]
     pub timeout: Duration,
-    /// How long a better encoder must have been healthy before the stream returns to it from a backup.
+    /// How long a better encoder must have been healthy before the stream [returns to
+    /// it](docs/on-air.md#add-a-backup-encoder) from a backup encoder.
     #[serde(with = "node::config::duration")]
     pub return_after: Duration,
 }
@@ -245,21 +264,22 @@ pub struct Publish {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Objects {
-    /// How concurrent writes to one slot are resolved.
+    /// Which of two concurrent writes to one slot wins.
     pub policy: Conflict,
-    /// Applications with last-writer-wins objects, whatever `policy` is.
+    /// Applications in which the last write wins, regardless of `objects.policy`.
     pub last_writer_wins: Vec<String>,
-    /// How long a write may wait for a decision before it is refused.
+    /// The time limit for the decision about a write. After it, the client is told that the [outcome is
+    /// unknown](docs/shared-objects.md#undecided-writes).
     #[serde(with = "node::config::duration")]
     pub write_wait: Duration,
-    /// How long an object stays open after its last client here has closed it.
+    /// How long an object stays open after the last client of this edge has closed it.
     #[serde(with = "node::config::duration")]
     pub linger: Duration,
-    /// Requests of one client that may be in flight before it is no longer read.
+    /// The number of pending requests that one client may have. Above it, the edge stops reading from that client.
     pub under_way: usize,
-    /// Objects and folders of objects that clients may use; `/` is all of them.
+    /// Objects and folders of objects that clients may read. `/` stands for all objects.
     pub read: Vec<String>,
-    /// Objects and folders of objects that clients may change; `/` is all of them.
+    /// Objects and folders of objects that clients may change. `/` stands for all objects.
     pub write: Vec<String>,
 }
 
@@ -267,7 +287,7 @@ pub struct Objects {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Conflict {
-    /// The first write wins. A client that has not seen the newest value is refused, and gets it.
+    /// The first write wins. A client that has not seen the newest value is refused, and receives that value.
     #[default]
     Optimistic,
     /// The last write wins.
@@ -278,21 +298,24 @@ pub enum Conflict {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// The memory that the process may use; 0 is the limit of its control group, or the machine's memory.
+    /// The memory that the process may use, which determines its [budget](docs/limits.md#the-memory-budget). `0` takes
+    /// the limit of its control group, or else the machine's memory.
     #[serde(with = "node::config::bytes")]
     pub memory: u64,
-    /// Connections in total.
+    /// The maximum number of connected clients. Fewer can connect over TCP if the process may open [fewer
+    /// files](docs/operations.md#open-files).
     pub connections: usize,
-    /// Connections from one address.
+    /// The maximum number of connections from one IP address.
     pub connections_per_address: usize,
-    /// Connections that one address may open per second; 0 is any number.
+    /// How many connections one IP address may open per second. `0` means no limit.
     pub connections_per_second: u32,
-    /// How often one address may ask to publish per second; 0 is any number of times.
+    /// How often one IP address may ask to publish per second. `0` means no limit.
     pub publishes_per_second: u32,
-    /// Wrong keys and passwords that one address may try per second; 0 is any number.
+    /// How many [wrong keys and passwords](docs/security.md#guessing) one IP address may try per second. `0` means no
+    /// limit.
     pub guesses_per_second: u32,
-    /// Streams that clients may publish at once, and streams that they may play. Each live stream takes up to
-    /// 16 MiB.
+    /// The maximum number of streams that clients publish at a time, and also of streams that they play. Each live
+    /// stream takes up to 16 MiB.
     pub streams: usize,
     /// How long a client may take to send `connect`. The TLS and RTMP handshakes may take ten seconds each.
     #[serde(with = "node::config::duration")]

@@ -16,12 +16,14 @@ pub const LATENCY_MAX: Duration = Duration::from_secs(20);
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Srt {
-    /// Whether SRT is served.
+    /// Whether SRT callers may publish and play.
     pub enabled: bool,
-    /// The least time for which a lost packet is asked for again. Callers may ask for more.
+    /// The minimum [latency](docs/srt.md#latency-and-loss), which is the time in which a lost packet can be sent again.
+    /// Callers may ask for more.
     #[serde(with = "node::config::duration")]
     pub latency: Duration,
-    /// A file with the passphrase that every caller must use. Without it, calls are not encrypted.
+    /// A file with the [passphrase](docs/srt.md#encryption) that every caller must use. Without a passphrase, calls are
+    /// not encrypted.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub passphrase_file: Option<PathBuf>,
 }

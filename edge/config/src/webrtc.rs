@@ -10,11 +10,12 @@ use serde::{Deserialize, Serialize};
 pub struct Webrtc {
     /// Whether WHIP and WHEP are served.
     pub enabled: bool,
-    /// What answers announce, instead of the addresses that the edge finds itself.
+    /// The [addresses](docs/webrtc.md#addresses) that the edge announces to clients, instead of those that it finds
+    /// itself.
     pub addresses: Vec<String>,
-    /// What FFmpeg may convert for viewers.
+    /// Which tracks FFmpeg may [convert](docs/webrtc.md#what-a-viewer-gets) for viewers.
     pub convert: Convert,
-    /// The most viewers at this edge. Each costs several times the CPU of an RTMP viewer.
+    /// The maximum number of WebRTC viewers at this edge. Each costs several times the CPU of an RTMP viewer.
     pub viewers: usize,
 }
 

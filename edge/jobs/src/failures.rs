@@ -18,7 +18,9 @@ impl Failures {
     pub fn new(metrics: &Metrics) -> Self {
         let counters = metrics.counters(
             "selvage_job_failures_total",
-            "Failed attempts of pushes, pulls, transcodes and exchanges with groups, by the name of their rule.",
+            "Failed attempts of jobs at this edge, by the name of the rule and the error code. A \
+             series begins with the first failure, and ends when its rule is removed. A job \
+             without a worker is not counted.",
             &["kind", "name", "error"],
         );
         let series = Mutex::default();

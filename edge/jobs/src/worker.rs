@@ -172,7 +172,13 @@ impl Running {
     /// Registers the metric of their states.
     pub fn watch(&self, metrics: &Metrics) {
         let (gauges, this) = (
-            metrics.gauges("selvage_jobs", "Pushes, pulls, transcodes and exchanges with groups at this edge. A job is waiting if its last attempt has failed.", &["kind", "state"]),
+            metrics.gauges(
+                "selvage_jobs",
+                "Jobs that this edge runs. The kind is `push`, `pull`, `renditions`, `exchange`, \
+                 `fallback` or `conversion`. The state is `idle`, `connecting`, `running`, or \
+                 `waiting` after a failed attempt. A job without a worker is not counted.",
+                &["kind", "state"],
+            ),
             self.clone(),
         );
         metrics.on_scrape(move || {

@@ -252,18 +252,20 @@ impl EdgeMetrics {
             ),
             refused: metrics.counters(
                 "selvage_connections_refused_total",
-                "Refused client connections: a limit is reached, or the PROXY header is missing.",
+                "Refused client connections. The reason is `total` or `address` for a limit on \
+                 connections, `proxy_header` for a missing or invalid PROXY header, and `memory` \
+                 for the memory budget.",
                 &["reason"],
             ),
             bytes: metrics.counters(
                 "selvage_client_bytes_total",
-                "Bytes read from clients and written to them.",
+                "Bytes received from clients (`in`) and sent to them (`out`).",
                 &["protocol", "direction"],
             ),
             delivery: metrics.histogram(
                 "selvage_media_delivery_seconds",
-                "Time from the publisher's edge reading a batch of frames to this edge writing it \
-                 to the viewers of a shard. The clocks of both edges have to agree.",
+                "Time from the publisher's edge reading a batch of frames to this edge writing \
+                 it to the viewers' sockets. The clocks of both edges must be synchronized.",
                 SECONDS,
             ),
             frames: metrics.counter(
@@ -279,15 +281,19 @@ impl EdgeMetrics {
                 "Time from a client's request about a shared object to the response.",
                 SECONDS,
             ),
-            viewers: metrics.fractional_gauge("selvage_viewers", "Streams being played by clients. An HLS viewer of several edges counts at each in part."),
+            viewers: metrics.fractional_gauge(
+                "selvage_viewers",
+                "Viewers of all protocols. An HLS viewer that uses several edges counts as a \
+                 fraction at each of them.",
+            ),
             streams: metrics.gauges(
                 "selvage_streams",
-                "Streams published and streams watched by clients of this edge.",
+                "Streams that clients of this edge publish (`published`) and play (`watched`).",
                 &["role"],
             ),
             backlog: metrics.gauge(
                 "selvage_backlog_bytes",
-                "Size of the shards' backlogs of watched streams.",
+                "Memory of the backlogs of watched streams.",
             ),
             origins: metrics.gauge(
                 "selvage_origins_reachable",
@@ -295,9 +301,9 @@ impl EdgeMetrics {
             ),
             handshakes: metrics.counters(
                 "selvage_rtmfp_handshakes_total",
-                "RTMFP handshakes by outcome. begun: hello answered; agreed: keys agreed on; \
-                 completed, refused: session accepted or not; forged: invalid cookie; limited: \
-                 dropped by a rate limit.",
+                "RTMFP handshakes. `begun`: a hello was answered; `agreed`: keys were agreed on; \
+                 `completed`, `refused`: the session was accepted or not; `forged`: the cookie \
+                 was invalid; `limited`: a rate limit dropped the request.",
                 &["what"],
             ),
         };

@@ -176,7 +176,7 @@ impl Status {
     pub(crate) fn watch_streams(&self, metrics: &Metrics, settings: node::metrics::Settings) {
         let about = [About {
             name: "selvage_stream_viewers",
-            help: "Clients of this edge that play the stream.",
+            help: "Clients of this edge that play the stream. Needs `metrics.streams`.",
             grows: false,
         }];
         let Some(streams) = PerStream::new(metrics, settings, about).map(Arc::new) else {

@@ -16,7 +16,7 @@ use edge_config::Config;
 #[derive(Clone, Debug, Default, clap::Args)]
 #[command(after_help = HELP)]
 pub struct Flags {
-    /// TOML file.
+    /// The configuration file, in TOML.
     #[arg(
         long,
         value_name = "FILE",
@@ -24,34 +24,35 @@ pub struct Flags {
         hide_env_values = true
     )]
     pub config: Option<PathBuf>,
-    /// Name, unique in the cluster [default: edge-HOST-PORT].
+    /// Name of this edge, unique in the cluster (`id`) [default: edge-HOST-PORT].
     #[arg(long)]
     pub id: Option<String>,
-    /// Origins: HOST:PORT, unix:/PATH or dns:NAME:PORT, separated by commas.
+    /// Origins (`origins`): HOST:PORT, unix:/PATH or dns:NAME:PORT, separated by commas.
     #[arg(long, value_name = "ADDR,...", value_delimiter = ',')]
     pub origins: Option<Vec<String>>,
-    /// Address for RTMP; port 0 takes a free port [default: 0.0.0.0:1935].
+    /// Address for RTMP (`listen.rtmp`); port 0 takes a free port [default: 0.0.0.0:1935].
     #[arg(long, value_name = "ADDR")]
     pub rtmp: Option<String>,
-    /// Address for RTMPS.
+    /// Address for RTMPS (`listen.rtmps`).
     #[arg(long, value_name = "ADDR")]
     pub rtmps: Option<String>,
-    /// Address for RTMFP, over UDP [default: that of RTMP].
+    /// UDP address for RTMFP (`listen.rtmfp`) [default: the address for RTMP].
     #[arg(long, value_name = "ADDR")]
     pub rtmfp: Option<String>,
-    /// Address for probes and metrics [default: 127.0.0.1:8080].
+    /// Address for probes and metrics (`listen.http`) [default: 127.0.0.1:8080].
     #[arg(long, value_name = "ADDR")]
     pub http: Option<String>,
-    /// Address for the console, the API and commands such as `selvage key`.
+    /// Address for the console, the API and commands such as `selvage key` (`admin.listen`).
     #[arg(long, value_name = "ADDR")]
     pub admin: Option<String>,
-    /// Make a certificate for this run, for trials.
+    /// Make a certificate for this run, for trials (`tls.self_signed`).
     #[arg(long)]
     pub tls_self_signed: bool,
-    /// Time for which media is collected, in ms [default: sound waits for the next picture].
+    /// Time for which media is collected for viewers, in ms (`play.coalesce`) [default: audio waits for the next video
+    /// frame].
     #[arg(long, value_name = "MS")]
     pub coalesce_ms: Option<u32>,
-    /// Print the configuration and check it, without starting.
+    /// Print the configuration, and try the files, folders and ports that it names, without starting.
     #[arg(long)]
     pub check: bool,
 }

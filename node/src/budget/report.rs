@@ -47,7 +47,12 @@ impl Peak {
 impl Budget {
     /// Adds the budget to the metrics and problems of a node.
     pub fn report(&self, metrics: &Metrics, problems: &Problems) {
-        let bytes = metrics.gauges("selvage_memory_bytes", "Memory of the process: its limit, what was measured, what viewers may hold, and what they hold.", &["part"]);
+        let bytes = metrics.gauges(
+            "selvage_memory_bytes",
+            "The memory budget. `limit`: what the process may use; `measured`: what it uses; \
+             `for_viewers`: what viewers may hold; `viewers`: what they hold.",
+            &["part"],
+        );
         let refusals = metrics.counter(
             "selvage_memory_refusals_total",
             "Requests of clients for memory that the budget has refused.",

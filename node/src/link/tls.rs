@@ -20,19 +20,18 @@ const CHECK: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Tls {
-    /// PEM certificate chain of this node; read again when it changes.
+    /// A PEM file with the certificate chain of this node. The node reloads the file when it changes.
     #[serde(deserialize_with = "crate::config::path")]
     pub cert: Option<PathBuf>,
-    /// PEM private key of this node.
+    /// A PEM file with the private key of this node.
     #[serde(deserialize_with = "crate::config::secret_file")]
     pub key: Option<PathBuf>,
-    /// PEM file with the trusted roots; certificates of all nodes must be signed by one of them.
-    /// Changes are loaded while running. To replace a root, put the old and the new one into the
-    /// file.
+    /// A PEM file with the trusted authorities, one of which must have signed each node's certificate. The node reloads
+    /// the file when it changes. To replace an authority, put the old and the new one into the file.
     #[serde(deserialize_with = "crate::config::path")]
     pub ca: Option<PathBuf>,
-    /// The DNS name in the certificates of all origins. Without it, each certificate must match the
-    /// host of the address, which is an IP address if it was resolved from a name.
+    /// The DNS name in the certificates of all origins. Without this key, each certificate must match the host in the
+    /// origin's address. For origins from a `dns:` entry, that host is an IP address.
     pub name: Option<String>,
 }
 

@@ -23,8 +23,8 @@ const LABELS: &[&str] = &["vhost", "app", "instance", "stream"];
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
-    /// Number of streams with metrics of their own, labelled with their names; 0 is none. Anyone
-    /// who may scrape can read these names.
+    /// The maximum number of streams that have [metrics of their own](docs/metrics.md#single-streams), labelled with
+    /// their names. Anyone who can read the metrics sees these names.
     pub streams: usize,
 }
 
@@ -103,7 +103,7 @@ impl<const N: usize> PerStream<N> {
             per_stream,
             left_out: metrics.gauge(
                 "selvage_streams_without_series",
-                "Streams without metrics of their own, because the limit is reached.",
+                "Streams without metrics of their own, because `metrics.streams` is reached.",
             ),
             shown: Mutex::default(),
         })

@@ -78,7 +78,9 @@ pub(super) fn announce(change: &Change) {
 pub(super) fn export(problems: &Problems, metrics: &Metrics) {
     let gauges = metrics.gauges(
         "selvage_problems",
-        "Problems that this node has found and that have not ended. The series without a code are always 0.",
+        "Current problems that this node has found. Beyond 100 problems with one code, the \
+         others share a series without `name`. Each severity also has a series without `code`, \
+         which is always 0.",
         &["severity", "code", "kind", "name", "stream"],
     );
     let problems = Arc::downgrade(&problems.0);

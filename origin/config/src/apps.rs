@@ -10,21 +10,23 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Apps {
-    /// The folder with a folder for each application, which has a `main.asc`. Without it there are only those that were
-    /// deployed.
+    /// The folder with the applications, each as `NAME/main.asc`. Other applications can be
+    /// [deployed](docs/applications.md#deploy).
     #[serde(deserialize_with = "node::config::path")]
     pub folder: Option<PathBuf>,
-    /// Hosts that scripts may connect to, such as `api.example.com`, `*.example.com` or `10.0.0.5:8080`. `*` is all.
+    /// Hosts that scripts may connect to, such as `api.example.com`, `*.example.com` or `10.0.0.5:8080`. `*` allows all
+    /// hosts.
     pub connect: Vec<String>,
-    /// Memory of one instance. One that needs more is started again.
+    /// The memory of one instance of an application. An instance that needs more is started again after a second.
     #[serde(with = "node::config::bytes")]
     pub memory: u64,
-    /// Bytes in the folder of one application. Beyond, its scripts cannot make files grow.
+    /// The maximum size of one application's folder. Above it, the application's scripts cannot make files grow.
     #[serde(with = "node::config::bytes")]
     pub disk: u64,
-    /// Files and folders in the folder of one application. Beyond, its scripts cannot create more.
+    /// The maximum number of files and folders in one application's folder. Above it, the application's scripts cannot
+    /// create more.
     pub files: u64,
-    /// `NetConnection`s that one instance has open, and as many streams that it publishes.
+    /// The maximum number of `NetConnection`s that one instance has open, and also of streams that it publishes.
     pub connections: usize,
     /// The longest time that a script may take for one event.
     #[serde(with = "node::config::duration")]
@@ -32,11 +34,12 @@ pub struct Apps {
     /// How long an instance is kept without clients.
     #[serde(with = "node::config::duration")]
     pub idle: Duration,
-    /// Instances of all applications at this origin.
+    /// The maximum number of instances of all applications at this origin.
     pub instances: usize,
-    /// Instances without clients at this origin. Beyond, the oldest ends before `idle`.
+    /// The maximum number of instances without clients at this origin. Above it, the oldest one ends before `apps.idle`
+    /// is over.
     pub idle_instances: usize,
-    /// What clients notice when another origin continues their instance.
+    /// What happens to the clients when another origin continues their instance.
     pub takeover: Takeover,
 }
 
@@ -44,9 +47,9 @@ pub struct Apps {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Takeover {
-    /// Nothing: they are presented to `onConnect` again.
+    /// Clients stay connected, and are presented to `onConnect` again.
     Present,
-    /// They are disconnected, and connect again themselves.
+    /// Clients are disconnected, and must connect again.
     Disconnect,
 }
 

@@ -11,7 +11,7 @@ use super::record::is_address;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Events {
-    /// Its URL; none is called if absent.
+    /// The URL of the webhook.
     pub url: Option<Secret>,
     /// A file with the secret that signs the requests.
     #[serde(deserialize_with = "node::config::secret_file")]

@@ -10,9 +10,9 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct FmsAdmin {
-    /// Address for HTTP and RTMP; none if absent. Port 0 takes a free one.
+    /// The address at which this API is served, over HTTP and RTMP. With port 0, the system chooses a free port.
     pub listen: Option<SocketAddr>,
-    /// File with the users. Required with `listen`.
+    /// A file with the users of this API. Required with `fms_admin.listen`.
     #[serde(deserialize_with = "node::config::secret_file")]
     pub users_file: Option<PathBuf>,
 }

@@ -33,49 +33,50 @@ pub type TryFolder = fn(&Path) -> std::io::Result<()>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Name of this origin, unique in the cluster.
+    /// The name of this origin, unique in the cluster.
     pub id: String,
-    /// Address for edges and other origins (gRPC). Port 0 takes a free one.
+    /// The gRPC address for edges and other origins. With port 0, the system chooses a free port.
     pub listen: SocketAddr,
-    /// Address for health and metrics (HTTP). Port 0 takes a free one.
+    /// The HTTP address for probes and metrics. With port 0, the system chooses a free port.
     pub http: SocketAddr,
-    /// Folder of the replicated log, one for each origin. Default: `selvage-data/<id>`.
+    /// The data folder with the Raft log; by default `selvage-data/ID`. Each origin needs its own. The data folder of
+    /// `selvage serve` contains `admin.token`, and the origin's data folder `origin-0`.
     #[serde(deserialize_with = "node::config::path")]
     pub data: Option<PathBuf>,
-    /// This origin's number among the founders, from 1. Default: the number at the end of its id,
-    /// plus 1. The number in an existing log takes precedence.
+    /// This origin's number among the initial members, from 1; by default the number at the end of `id`, plus 1. The
+    /// number in an existing Raft log takes precedence.
     pub node: Option<NonZeroU64>,
-    /// The other origins.
+    /// How the origins form a [cluster](docs/clustering.md).
     pub cluster: Cluster,
-    /// How long a name stays reserved for a publisher after the link to its edge is lost.
+    /// How long a stream name stays reserved for a publisher after the connection to its edge is lost.
     #[serde(with = "node::config::duration")]
     pub publish_grace: Duration,
-    /// How long a draining origin waits for its publications to move.
+    /// How long a draining origin waits until its streams have moved to other origins.
     #[serde(with = "node::config::duration")]
     pub drain_grace: Duration,
-    /// Windows, pings and certificates of the links, from edges and between origins.
+    /// The connections between nodes.
     pub link: node::link::Settings,
-    /// Limits on the resources that edges use.
+    /// Limits for the resources that edges use at this origin.
     pub limits: Limits,
-    /// Recordings.
+    /// [Recordings](docs/recordings.md) of streams.
     pub record: Record,
-    /// Films that are played as recordings are.
+    /// [MP4 and FLV files](docs/recordings.md#vod-files) that every edge plays.
     pub vod: Vod,
-    /// Applications with scripts.
+    /// [Applications](docs/applications.md) with scripts.
     pub apps: Apps,
-    /// The admin interface.
+    /// The [admin port](docs/operations.md#administration), which serves the console, the API and commands.
     pub admin: node::admin::Settings,
-    /// The administration API of Flash Media Server.
+    /// The [administration API of Flash Media Server](docs/fms-administration-api.md).
     pub fms_admin: FmsAdmin,
-    /// Optional metrics.
+    /// Optional [metrics](docs/metrics.md).
     pub metrics: node::metrics::Settings,
-    /// When a lack of progress is a problem.
+    /// The [timeouts](docs/problems.md#timeouts) of problems. Give all nodes the same values.
     pub problems: node::problems::Settings,
-    /// The webhook for events.
+    /// The [event webhook](docs/events.md#webhook), which receives all events of the cluster.
     pub events: Events,
-    /// Logging.
+    /// The [log](docs/observability.md#logs) on standard error.
     pub log: Log,
-    /// Export of traces.
+    /// The export of [traces](docs/observability.md#traces).
     pub trace: Trace,
 }
 
@@ -83,36 +84,36 @@ pub struct Config {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Cluster {
-    /// Name of the cluster. Origins of clusters with different names ignore each other.
+    /// The name of the cluster. Origins of clusters with different names ignore each other.
     pub name: String,
-    /// The founders, including this one, as `number=host:port`; none for a single origin. The list
-    /// must be the same for all founders.
+    /// The initial members, including this origin, as `number=host:port`. All of them must have the same list. A single
+    /// origin needs none.
     pub peers: Vec<String>,
-    /// Addresses at which to find an existing cluster: `host:port` of each origin, which may
-    /// include this one and future ones; without `peers` also `dns:NAME:PORT`, all addresses of a
-    /// name. An origin with an empty folder that is no founder joins the cluster that it finds. A
-    /// founder founds a cluster only after all of these have answered that they are not in one.
+    /// The addresses at which this origin looks for an existing cluster, as `host:port` of each origin. The list may
+    /// include this origin and future ones. Without `cluster.peers`, an entry may also be `dns:NAME:PORT`, for all
+    /// addresses of a name. An origin that has an empty data folder and is no initial member joins the cluster that it
+    /// finds. An initial member creates a cluster only after all of these origins have answered that they are in none.
     pub join: Vec<String>,
-    /// Address at which other origins reach this one. Default: its address in `peers`, or the one
-    /// it listens on.
+    /// The address at which other origins, and edges that do not list this origin, reach it; by default its address in
+    /// `cluster.peers`, or else the address at which it listens.
     pub advertise: Option<String>,
-    /// Interval of the leader's heartbeats.
+    /// The interval of the leader's heartbeats.
     #[serde(with = "node::config::duration")]
     pub heartbeat: Duration,
-    /// Election timeout: a leader that is silent for one to two of these is replaced.
+    /// The election timeout. An election begins after one to two times this long without a heartbeat.
     #[serde(with = "node::config::duration")]
     pub election: Duration,
-    /// An edge that is silent for this long is lost.
+    /// An edge counts as lost after this time without contact to any origin.
     #[serde(with = "node::config::duration")]
     pub edge_lease: Duration,
-    /// An origin exits if a write to its disk hangs for this long, and the other origins can take
-    /// over.
+    /// An origin exits if a write to its disk hangs for this long and [the other origins can take
+    /// over](docs/disks.md#in-a-cluster).
     #[serde(with = "node::config::duration")]
     pub disk_patience: Duration,
-    /// Entries between two snapshots of the state.
+    /// The number of Raft log entries between two snapshots of the state.
     pub snapshot_entries: u64,
-    /// Time after which an origin that starts and finds that it was removed rejoins, if `join` is
-    /// set. It sets its old files aside. Until then the operator who removed it can stop it.
+    /// If an origin starts and finds that it was removed from the cluster, it waits this long, so that the operator can
+    /// stop it. Then it sets its old files aside and joins as a new member, if `cluster.join` is set.
     #[serde(with = "node::config::duration")]
     pub rejoin_after: Duration,
 }

@@ -106,39 +106,43 @@ pub const APP_SOCKETS_CLOSING: usize = 4 * APP_SOCKETS;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// The memory that the process may use; 0 is the limit of its control group, or the machine's memory.
+    /// The memory that the process may use. Instances of scripts are charged to its
+    /// [budget](docs/limits.md#the-memory-budget). `0` takes the limit of its control group, or else the machine's
+    /// memory.
     #[serde(with = "node::config::bytes")]
     pub memory: u64,
-    /// Concurrent links. An edge needs one; the rest is room for dead links that are not yet
-    /// detected.
+    /// The maximum number of media connections from edges. An edge needs one; the rest is room for dead connections
+    /// that are not detected yet.
     pub links: usize,
-    /// Streams that are published at this origin: this many at 100 kbit/s make up the 1 Gbit/s of
-    /// one node. Viewers may wait for as many other names, which cost some hundred bytes each.
+    /// The maximum number of streams that are published at this origin. At 100 kbit/s each, the default adds up to 1
+    /// Gbit/s. In addition, viewers may wait for as many unpublished names, which cost some hundred bytes each.
     pub streams: usize,
-    /// Publications of one link. As many as streams: one edge may have all publishers.
+    /// The maximum number of streams that one edge publishes at this origin. The default equals `limits.streams`,
+    /// because one edge may have all publishers.
     pub publications_per_link: usize,
-    /// Subscriptions of one link. As many as streams: one edge may subscribe to all. At the limit,
-    /// a subscription to a published stream replaces one that waits for a publisher.
+    /// The maximum number of streams that one edge receives from this origin. At the limit, a published stream replaces
+    /// an unpublished name that viewers wait for.
     pub subscriptions_per_link: usize,
-    /// Queued control messages of one link. An edge that sends requests without reading the answers
-    /// is disconnected. Normal bursts, such as all streams reconnecting after a failure, stay
-    /// below.
+    /// The maximum number of queued control messages for one edge. An edge that sends requests without reading the
+    /// answers is disconnected. Normal bursts stay below the default, such as all streams reconnecting after a failure.
     pub control_per_link: usize,
-    /// Backlog of one stream. 16 MiB hold 13 s at 10 Mbit/s, enough for a group of pictures of 10
-    /// s.
+    /// The maximum size of one stream's backlog. 16 MiB hold 13 s at 10 Mbit/s, which is enough for a key frame
+    /// interval of 10 s.
     #[serde(with = "node::config::bytes")]
     pub backlog_bytes: usize,
-    /// How long frames before the newest key frame are kept.
+    /// How long frames stay in the backlog. The newest key frame and the frames after it may stay longer, for viewers
+    /// who join.
     #[serde(with = "node::config::duration")]
     pub backlog_time: Duration,
-    /// With more published streams than this, backlogs and replays keep only what subscribers have not confirmed, and streams
-    /// without viewers arrive in batches. With fewer, the first HLS player of a stream finds several segments at once.
+    /// With more published streams than this, the origin [saves memory and CPU](docs/streams.md#many-streams): backlogs
+    /// and replays keep only the frames that subscribers have not confirmed, and streams without viewers arrive in
+    /// batches. With fewer streams, the first HLS player of a stream finds several segments at once.
     pub many_streams: usize,
-    /// Backlogs of all streams together. When the limit is reached, streams above the average drop
-    /// their backlogs: subscribers that lag or join there wait for the next key frame.
+    /// The maximum size of the backlogs of all streams together. At the limit, streams with more than the average drop
+    /// their backlogs, and their lagging or new subscribers wait for the next key frame.
     #[serde(with = "node::config::bytes")]
     pub backlog_total: usize,
-    /// Payload in flight to this origin for one publication.
+    /// The maximum payload that an edge has in flight to this origin for one publish.
     #[serde(with = "node::config::bytes")]
     pub publication_credit: u64,
 }

@@ -13,44 +13,51 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Record {
-    /// Whether streams are recorded whose publishers ask for it (`record`, `append`).
+    /// Whether a stream is recorded if its publisher asks for that, with the publish type `record` or `append`.
     pub on_request: bool,
     /// Streams that are always recorded, such as `live/*`.
     pub streams: Vec<String>,
-    /// Folder of the recordings. Default: `recordings` in the folder of the log.
+    /// The folder of the recordings; by default `recordings` in the data folder.
     #[serde(deserialize_with = "node::config::path")]
     pub folder: Option<PathBuf>,
-    /// Object store for all recordings: `s3://BUCKET/PREFIX`. Credentials and other settings are taken from the usual
-    /// variables, such as `AWS_ACCESS_KEY_ID`.
+    /// An [object store](docs/recordings.md#object-storage) for all recordings, as `s3://BUCKET/PREFIX`. Credentials
+    /// and other settings come from the usual variables, such as `AWS_ACCESS_KEY_ID`.
     pub store: Option<String>,
-    /// Address that is told when recordings begin and are complete: `http://127.0.0.1:8000/recorded`.
+    /// The URL of the [recording webhook](docs/recordings.md#recording-webhook), which Selvage calls when a recording
+    /// begins and when it is complete.
     pub notify_url: Option<Secret>,
-    /// Files for people.
+    /// [MP4 or FLV files](docs/recordings.md#files-of-a-certain-length) that origins make from recordings.
     pub files: Files,
-    /// How many origins keep each piece of a recording. Default: 2 if there are at least three origins and no `store`, else 1.
+    /// How many origins keep each recording segment. The default is 2 if there are at least three origins and no
+    /// `record.store`, and otherwise 1.
     pub copies: Option<NonZeroU64>,
-    /// How long an origin may be away before the others make its copies again.
+    /// How long an origin may be away before the other origins replace its copies.
     #[serde(with = "node::config::duration")]
     pub repair_after: Duration,
-    /// How long deleted and replaced segments stay in the trash; 0 removes them at once.
+    /// How long deleted and replaced segments stay in the [trash](docs/storage.md#removal-and-trash). `0s` removes them
+    /// at once.
     #[serde(with = "node::config::duration")]
     pub keep_trash: Duration,
-    /// Bytes a second at which stored segments are read again and verified; 0 turns that off.
+    /// The bytes per second at which an origin reads its segments again to [verify](docs/storage.md#checksums) them.
+    /// `0` turns this off.
     #[serde(with = "node::config::bytes")]
     pub scrub_rate: u64,
-    /// The longest pause between two publishes that are one session; 0 makes each publish a session.
+    /// The longest pause between two publishes that still count as [one broadcast](docs/sessions.md#reconnects). With
+    /// `0s`, each publish is a broadcast of its own.
     #[serde(with = "node::config::duration")]
     pub session_gap: Duration,
-    /// Space that is left on the disk. Below it nothing is recorded.
+    /// The space that must stay free on the disk. With less, nothing is recorded.
     #[serde(with = "node::config::bytes")]
     pub keep_free: u64,
-    /// The age from which recordings are removed; 0 keeps them.
+    /// The age at which recording segments are removed, such as `90d` (`m` is minutes). `0s` keeps them forever.
     #[serde(with = "node::config::duration")]
     pub max_age: Duration,
-    /// Bytes of all recordings at this origin, above which the oldest are removed; 0 is any number.
+    /// The maximum size of all recordings at this origin. Above it, the oldest segments are removed. `0` means no
+    /// limit.
     #[serde(with = "node::config::bytes")]
     pub max_size: u64,
-    /// What is different for some streams. The first rule that names a stream counts.
+    /// [Other settings for some streams](docs/recordings.md#rules-for-some-streams). The first rule that matches a
+    /// stream applies. Keys that a rule does not set are taken from the table `record`.
     pub rules: Vec<RuleSettings>,
 }
 
@@ -140,11 +147,11 @@ fn patterns(streams: &[String]) -> Result<Vec<Pattern>, Invalid> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleSettings {
-    /// These streams, such as `live/cam*`. They are always recorded.
+    /// The streams of this rule, such as `live/cam*`. These streams are always recorded.
     pub streams: Vec<String>,
-    /// The age from which their recordings are removed; 0 keeps them.
+    /// Replaces `record.max_age` for these streams.
     pub max_age: Option<Time>,
-    /// Files for people.
+    /// The files that origins make from the recordings of a rule's streams.
     pub files: RuleFiles,
 }
 
@@ -152,12 +159,12 @@ pub struct RuleSettings {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleFiles {
-    /// Their folder.
+    /// Replaces `record.files.folder`.
     #[serde(deserialize_with = "node::config::path")]
     pub folder: Option<PathBuf>,
-    /// How long a file is; 0 makes one of each publish.
+    /// Replaces `record.files.length`.
     pub length: Option<Time>,
-    /// Their names.
+    /// Replaces `record.files.name`.
     pub name: Option<String>,
 }
 
@@ -272,13 +279,14 @@ impl Validate for Record {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Files {
-    /// Their folder. Without it none are written.
+    /// The folder for the files. Without a folder, no files are written.
     #[serde(deserialize_with = "node::config::path")]
     pub folder: Option<PathBuf>,
-    /// How long a file is; 0 makes one of each publish.
+    /// The length of each file, at least `10s`. `0s` makes one file of each publish.
     #[serde(with = "node::config::duration")]
     pub length: Duration,
-    /// Their names, which end with `.mp4` or `.flv`. `{stream}`, `{date}`, `{time}` and `{publish}` are replaced.
+    /// The name of each file, which must end with `.mp4` or `.flv`. `{stream}`, `{date}`, `{time}` and `{publish}` are
+    /// replaced.
     pub name: String,
 }
 
@@ -325,7 +333,7 @@ impl Files {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Vod {
-    /// Their folder: `film.mp4` in it is `rtmp://HOST/vod/mp4:film.mp4` at every edge.
+    /// The folder with the files. Every edge plays the file `film.mp4` as `rtmp://HOST/vod/mp4:film.mp4`.
     #[serde(deserialize_with = "node::config::path")]
     pub folder: Option<PathBuf>,
 }

@@ -10,17 +10,17 @@ pub fn timing(metrics: &Metrics) -> Timing {
     Timing {
         append: metrics.histogram(
             "selvage_raft_append_seconds",
-            "Writing and syncing one batch of the log.",
+            "Time to write and sync one batch of the Raft log.",
             SECONDS,
         ),
         sync: metrics.histogram(
             "selvage_raft_sync_seconds",
-            "The sync (fsync) of one batch of the log.",
+            "Time to sync (fsync) one batch of the Raft log.",
             SECONDS,
         ),
         save: metrics.histogram(
             "selvage_raft_snapshot_save_seconds",
-            "Writing a snapshot to disk.",
+            "Time to write a snapshot to the disk.",
             SECONDS,
         ),
     }
@@ -30,12 +30,13 @@ pub fn timing(metrics: &Metrics) -> Timing {
 pub fn commits(metrics: &Metrics) -> Commits {
     let seconds = metrics.histogram(
         "selvage_raft_commit_seconds",
-        "On the leader: from writing an entry to applying it.",
+        "Time from writing a Raft log entry to applying it. Only the leader measures it.",
         SECONDS,
     );
     let objects = metrics.counter(
         "selvage_object_changes_total",
-        "Changes of shared objects that this origin has applied, as every origin does.",
+        "Changes of shared objects that this origin has applied. Every origin applies all \
+         changes.",
     );
     Commits::new(seconds, objects)
 }

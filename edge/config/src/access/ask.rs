@@ -14,43 +14,44 @@ use super::May;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Ask {
-    /// Its address: `http://127.0.0.1:8000/on_publish`.
+    /// The URL of the webhook, such as `http://127.0.0.1:8000/on_publish`.
     #[serde(serialize_with = "without_secrets")]
     pub url: Option<Secret>,
-    /// The language that it speaks.
+    /// The format of requests and answers.
     pub style: Style,
     /// The HTTP method of requests in the style `nginx-rtmp`.
     pub method: Method,
-    /// What it decides about: `publish`, `play`.
+    /// The actions that the webhook decides: `publish`, `play`, or both.
     pub about: Vec<May>,
-    /// How long it may take.
+    /// The time limit for the webhook's answer. After it, the client is refused.
     #[serde(with = "node::config::duration")]
     pub timeout: Duration,
-    /// A file with the authorities that sign its certificate, instead of those that browsers trust.
+    /// A file with the authorities that sign the webhook's certificate, instead of those that browsers trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
-    /// The address for questions about viewers, if that is another.
+    /// The URL for requests about viewers, if it differs from `url`.
     #[serde(serialize_with = "without_secrets")]
     pub play_url: Option<Secret>,
-    /// How often the back end is asked again about what it has allowed.
+    /// The interval at which the webhook is asked again about the running sessions that it has authorized.
     #[serde(with = "node::config::duration_option")]
     pub again: Option<Duration>,
-    /// The address for these questions, if that is another.
+    /// The URL for these repeated requests, if it differs from that of the first request.
     #[serde(serialize_with = "without_secrets")]
     pub again_url: Option<Secret>,
-    /// How long a yes for a viewer counts for others with the same link.
+    /// How long one viewer's authorization also applies to other viewers [with the same URL and
+    /// referrer](docs/back-ends.md#many-viewers).
     #[serde(with = "node::config::duration_option")]
     pub remember: Option<Duration>,
-    /// The address that is told when something ends that the back end has allowed.
+    /// Selvage calls this URL when a session ends, if the webhook authorized that session.
     #[serde(serialize_with = "without_secrets")]
     pub done_url: Option<Secret>,
-    /// The address that is told about viewers, if that is another.
+    /// Selvage calls this URL instead of `done_url` when a viewer's session ends.
     #[serde(serialize_with = "without_secrets")]
     pub play_done_url: Option<Secret>,
-    /// The address that is told when the recording of a publish is complete that the back end has allowed.
+    /// Selvage calls this URL when a recording is complete, if the webhook authorized the publish.
     #[serde(serialize_with = "without_secrets")]
     pub record_done_url: Option<Secret>,
-    /// The secret that questions and notices are signed with.
+    /// The secret that signs the requests, in the styles `selvage` and `ovenmediaengine`.
     pub secret: Option<Secret>,
 }
 
@@ -58,17 +59,17 @@ pub struct Ask {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Style {
-    /// JSON of this server.
+    /// Selvage's own JSON.
     #[default]
     Selvage,
-    /// As nginx-rtmp asks.
+    /// The format of nginx-rtmp.
     NginxRtmp,
-    /// As SRS asks.
+    /// The format of SRS.
     Srs,
-    /// As MediaMTX asks.
+    /// The format of MediaMTX.
     #[serde(rename = "mediamtx")]
     MediaMtx,
-    /// As OvenMediaEngine asks.
+    /// The format of OvenMediaEngine.
     #[serde(rename = "ovenmediaengine")]
     OvenMediaEngine,
 }
@@ -77,10 +78,10 @@ pub enum Style {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Method {
-    /// In the body.
+    /// The form is sent in the body.
     #[default]
     Post,
-    /// In the query.
+    /// The form is sent in the query.
     Get,
 }
 

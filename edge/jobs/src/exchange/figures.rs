@@ -101,13 +101,15 @@ impl Exchanges {
     pub fn watch(&self, metrics: &Metrics) {
         let exchanges = metrics.gauges(
             "selvage_group_exchanges",
-            "Exchanges of streams with RTMFP groups. configured: at this edge; active: that it does; \
-             neighbours: of its members in the groups.",
+            "Exchanges of streams with RTMFP groups: those that are `configured` at this edge, \
+             those that are `active` here, and the `neighbours` that this edge has in the \
+             groups.",
             &["what"],
         );
         let bytes = metrics.counters(
             "selvage_group_exchange_bytes_total",
-            "Bytes of streams that this edge has sent to members of RTMFP groups, and received from them.",
+            "Bytes of streams that this edge has `sent` to members of RTMFP groups, and \
+             `received` from them.",
             &["what"],
         );
         let this = self.clone();
