@@ -25,6 +25,8 @@ mod play;
 mod progress;
 mod publish;
 mod record;
+#[cfg(test)]
+mod reference;
 mod remote;
 mod restore;
 mod rounds;
@@ -59,10 +61,10 @@ enum Command {
     Channel(Box<channel::Command>),
     /// List the live streams, with warnings about their encoders.
     Streams(inspect::Flags),
-    /// List publishers and viewers.
+    /// List publishers and viewers, with their IDs, addresses and key names.
     Clients(inspect::Clients),
     Audience(audience::Flags),
-    /// List the origins and edges.
+    /// List the origins and edges, with their versions.
     Nodes(inspect::Flags),
     /// Run a whole cluster in one process, for trials.
     Dev(dev::Flags),
@@ -84,7 +86,7 @@ enum Command {
     Record(record::Command),
     Backup(backup::Flags),
     Restore(restore::Flags),
-    /// List and reload applications with scripts, and read what they say.
+    /// List, deploy and reload applications with scripts, and show their logs.
     #[command(subcommand)]
     App(app::Command),
     /// Send streams to other servers, such as YouTube and Twitch.
@@ -99,7 +101,7 @@ enum Command {
     /// Keep streams on air with a file, an image or another stream while no encoder sends.
     #[command(subcommand)]
     Fallback(jobs::Command<jobs::Fallback>),
-    /// List all pushes, pulls and transcodes, with their states and last errors.
+    /// List all pushes, pulls, transcodes and fallbacks, with their states and last errors.
     Jobs(inspect::Flags),
     Trace(operate::Trace),
     Publish(publish::Flags),

@@ -21,6 +21,8 @@ use tracing::{info, warn};
 
 use self::acme::Acme;
 use self::settings::Settings;
+#[cfg(test)]
+pub(crate) use self::settings::defaults;
 pub(crate) use self::settings::{DATA, FILE, TOKEN};
 pub(crate) use self::welcome::SHOWN;
 
@@ -28,7 +30,7 @@ pub(crate) use self::welcome::SHOWN;
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Flags {
-    /// TOML file; `selvage init` writes one [default: selvage.toml if it exists].
+    /// The configuration file, in TOML; `selvage init` writes one [default: selvage.toml if it exists].
     #[arg(
         long,
         value_name = "FILE",
@@ -45,7 +47,7 @@ pub(crate) struct Flags {
     /// Address for RTMP, SRT, RTMFP and HTTP clients; port 0 takes a free port [default: 0.0.0.0:1935].
     #[arg(long, value_name = "ADDR")]
     rtmp: Option<String>,
-    /// Address for HTTPS and RTMPS [default with --domain: port 443].
+    /// Address for HTTPS and RTMPS [default: port 443 with --domain].
     #[arg(long, value_name = "ADDR")]
     rtmps: Option<String>,
     /// Address for probes and metrics [default: 127.0.0.1:8080].
@@ -54,19 +56,19 @@ pub(crate) struct Flags {
     /// Address for the console, the API and commands such as `selvage key` [default: 127.0.0.1:9352].
     #[arg(long, value_name = "ADDR")]
     admin: Option<String>,
-    /// Address for the certificate authority's challenges and the redirect to HTTPS [default: port 80].
+    /// Address for the certificate authority's challenges and the redirect to HTTPS [default: port 80 with --domain].
     #[arg(long, value_name = "ADDR")]
     acme_listen: Option<String>,
-    /// ACME directory of another certificate authority than Let's Encrypt.
+    /// ACME directory of the certificate authority [default: that of Let's Encrypt].
     #[arg(long, value_name = "URL")]
     acme_directory: Option<String>,
-    /// PEM file with the roots that sign the HTTPS certificate of that directory.
+    /// PEM file with the authorities that sign the HTTPS certificate of the ACME directory.
     #[arg(long, value_name = "FILE")]
     acme_ca: Option<PathBuf>,
     /// Write the secrets of the first start to this file instead of standard error.
     #[arg(long, value_name = "FILE")]
     welcome_file: Option<PathBuf>,
-    /// Print the configuration and check it, without starting.
+    /// Print the configuration, and try the files, folders and ports that it names, without starting.
     #[arg(long)]
     check: bool,
 }

@@ -9,7 +9,7 @@ import yaml
 from chart import merged, refusal, render, toml
 
 Object = dict[str, Any]
-MANUAL = (chart.ROOT / "docs/configuration.md").read_text()
+MANUAL = (chart.ROOT / "docs/reference/configuration.md").read_text()
 VALUES = yaml.safe_load((chart.CHART / "values.yaml").read_text())
 TOKEN = {"admin": {"existingSecret": "token"}}
 # These hold lists of rules, which test_workers.py checks.
@@ -18,8 +18,9 @@ RULES = {"push", "pull", "renditions", "fallback"}
 
 def keys(*sections: str) -> list[str]:
     texts = (MANUAL.split(f"\n## {section}\n")[1].split("\n## ")[0] for section in sections)
-    cells = re.findall(r"^\| (`[^|]*) \|", "\n".join(texts), re.M)
-    return [key for cell in cells for key in re.findall(r"`([a-z_.]+)`", cell) if key not in RULES]
+    listed = re.findall(r"^\| `([a-z_.]+)`", "\n".join(texts), re.M)
+    # The keys of an entry begin with the key of its list, such as `push.url`.
+    return [key for key in listed if key not in RULES and not any(key.startswith(f"{other}.") for other in listed)]
 
 
 def nested(path: str, value: object) -> Object:

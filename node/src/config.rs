@@ -363,8 +363,7 @@ pub fn lenient_tables<T: DeserializeOwned + Serialize + Default + Validate>() ->
     tables
 }
 
-/// All keys of a configuration by path, including those without a default. A manual must explain
-/// them.
+/// All keys of a configuration by path, including those without a default.
 pub fn keys<T: Serialize + Default>() -> Vec<String> {
     fn collect(path: &str, value: &Value, keys: &mut Vec<String>) {
         let table = value.as_dict().filter(|table| !table.is_empty());

@@ -11,6 +11,8 @@
 //! Names begin with `selvage_`, include the unit, and end in `_total` for counters. Metrics have a
 //! small, fixed set of labels. Client input is never a label, except for a limited number of names of
 //! streams: in [`PerStream`], and in the metric of problems.
+//!
+//! `docs/reference/metrics.md` is generated from the help texts, so each one also explains the values of its labels.
 
 mod calls;
 mod single;
@@ -27,6 +29,7 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use parking_lot::Mutex;
+use prometheus::core::Collector;
 use prometheus::{Encoder as _, HistogramOpts, Opts, TextEncoder};
 use tracing::warn;
 
@@ -75,6 +78,7 @@ pub struct Metrics {
 
 struct Inner {
     registry: prometheus::Registry,
+    collectors: Mutex<Vec<Arc<dyn Collector>>>,
     asked: Mutex<Vec<Arc<Asked>>>,
     included: OnceLock<Metrics>,
 }
@@ -93,6 +97,7 @@ impl Metrics {
         let metrics = Self {
             inner: Arc::new(Inner {
                 registry: prometheus::Registry::new(),
+                collectors: Mutex::default(),
                 asked: Mutex::default(),
                 included: OnceLock::new(),
             }),
@@ -189,6 +194,12 @@ impl Metrics {
         let _ = self.inner.included.set(other);
     }
 
+    /// All registered metrics, including those that a scrape omits because they have no series yet.
+    #[must_use]
+    pub fn collectors(&self) -> Vec<Arc<dyn Collector>> {
+        self.inner.collectors.lock().clone()
+    }
+
     /// All metrics in Prometheus's text format.
     pub async fn text(&self) -> String {
         let included = self.inner.included.get();
@@ -258,15 +269,16 @@ impl Metrics {
     #[allow(clippy::expect_used, reason = "see above")]
     fn made<M>(&self, made: prometheus::Result<M>) -> M
     where
-        M: prometheus::core::Collector + Clone + 'static,
+        M: Collector + Clone + 'static,
     {
         let made = made.expect("names of metrics are valid");
         self.register(made.clone());
+        self.inner.collectors.lock().push(Arc::new(made.clone()));
         made
     }
 
     #[allow(clippy::expect_used, reason = "as in `made`")]
-    fn register(&self, collector: impl prometheus::core::Collector + 'static) {
+    fn register(&self, collector: impl Collector + 'static) {
         let registry = &self.inner.registry;
         registry
             .register(Box::new(collector))

@@ -41,7 +41,24 @@ impl Settings {
             .clone()
             .filter(|path| !path.as_os_str().is_empty());
         let file = given.or_else(|| Path::new(FILE).exists().then(|| FILE.into()));
-        let (origin, edge) = Sources::new()
+        let sources = Sources::new()
+            .file(file.clone().unwrap_or_default())
+            .environment()
+            .ignore_variable("SELVAGE_CONFIG")
+            .flag("data", "--data", &flags.data)
+            .flag("listen.rtmp", "--rtmp", &flags.rtmp)
+            .flag("listen.rtmps", "--rtmps", &flags.rtmps)
+            .flag("domain", "--domain", &flags.domain)
+            .flag("acme.listen", "--acme-listen", &flags.acme_listen)
+            .flag("acme.directory", "--acme-directory", &flags.acme_directory)
+            .flag("acme.ca", "--acme-ca", &flags.acme_ca)
+            .flag("listen.http", "--http", &flags.http)
+            .flag("admin.listen", "--admin", &flags.admin);
+        Self::with_defaults(sources, file)
+    }
+
+    fn with_defaults(sources: Sources, file: Option<PathBuf>) -> Result<Self, Failure> {
+        let (origin, edge) = sources
             .or_default("data", DATA)
             .or_default("record.streams", LIVE)
             .or_default("id", "edge-0")
@@ -54,18 +71,6 @@ impl Settings {
             .or_default("jobs.default_fallback", "10m")
             .or_default("jobs.confirm_hosts", true)
             .or_default("log.filter", LOG)
-            .file(file.clone().unwrap_or_default())
-            .environment()
-            .ignore_variable("SELVAGE_CONFIG")
-            .flag("data", "--data", &flags.data)
-            .flag("listen.rtmp", "--rtmp", &flags.rtmp)
-            .flag("listen.rtmps", "--rtmps", &flags.rtmps)
-            .flag("domain", "--domain", &flags.domain)
-            .flag("acme.listen", "--acme-listen", &flags.acme_listen)
-            .flag("acme.directory", "--acme-directory", &flags.acme_directory)
-            .flag("acme.ca", "--acme-ca", &flags.acme_ca)
-            .flag("listen.http", "--http", &flags.http)
-            .flag("admin.listen", "--admin", &flags.admin)
             .split(ORIGIN_KEYS);
         let origin = origin.load::<origin::Config>()?;
         let token = origin.value.folder().join(TOKEN);
@@ -135,6 +140,17 @@ impl fmt::Display for Settings {
         lines.sort_unstable();
         f.write_str(&lines.join("\n"))
     }
+}
+
+/// The default of every key that `selvage serve` takes: those of its edge, and those of its origin.
+#[cfg(test)]
+pub(crate) fn defaults() -> (serde_json::Value, serde_json::Value) {
+    let settings = Settings::with_defaults(Sources::new(), None).unwrap();
+    let mut edge = serde_json::json!(settings.edge.value);
+    let mut origin = serde_json::json!(settings.origin.value);
+    (edge.as_object_mut().unwrap()).retain(|key, _| !CLUSTER_KEYS.contains(&key.as_str()));
+    (origin.as_object_mut().unwrap()).retain(|key, _| ORIGIN_KEYS.contains(&key.as_str()));
+    (edge, origin)
 }
 
 /// Loads the edge's configuration. A domain changes some defaults, and puts the console on the internet.

@@ -22,12 +22,18 @@ fn read(path: PathBuf) -> Page {
     Page { path, text }
 }
 
+/// The pages that are written by hand.
 fn pages() -> Vec<Page> {
-    let manual = std::fs::read_dir(root().join("docs")).expect("docs/ exists");
-    let manual = manual.filter_map(Result::ok).map(|entry| entry.path());
-    let manual = manual.filter(|path| path.extension().is_some_and(|end| end == "md"));
     let first = ["README.md", "ARCHITECTURE.md", "CHANGELOG.md"].map(|name| root().join(name));
-    first.into_iter().chain(manual).map(read).collect()
+    let first = first.into_iter().map(read);
+    first.chain(pages_in("docs")).collect()
+}
+
+fn pages_in(folder: &str) -> impl Iterator<Item = Page> {
+    let entries = std::fs::read_dir(root().join(folder)).expect("the folder exists");
+    let paths = entries.filter_map(Result::ok).map(|entry| entry.path());
+    let paths = paths.filter(|path| path.extension().is_some_and(|end| end == "md"));
+    paths.map(read)
 }
 
 impl Page {
@@ -73,7 +79,7 @@ impl Page {
 #[test]
 fn links_lead_to_existing_files_and_headings() {
     let mut broken = Vec::new();
-    for page in pages() {
+    for page in pages().into_iter().chain(pages_in("docs/reference")) {
         let folder = page.path.parent().expect("a page is in a folder");
         for link in page.links().filter(|link| !link.contains("://")) {
             let (file, anchor) = link.split_once('#').unwrap_or((link, ""));

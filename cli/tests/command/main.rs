@@ -9,5 +9,4 @@
 mod costs;
 mod documentation;
 mod linking;
-mod manual;
 mod released;

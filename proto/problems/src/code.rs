@@ -1,4 +1,4 @@
-//! The kinds of problems. `docs/troubleshooting.md` has an entry for each.
+//! The kinds of problems. `docs/reference/problems.md` is generated from this list.
 
 use serde::{Deserialize, Serialize};
 
@@ -27,105 +27,216 @@ impl Severity {
 }
 
 macro_rules! codes {
-    ($($variant:ident $name:literal $severity:ident $remedy:literal,)*) => {
+    ($($topic:literal {
+        $($(#[doc = $meaning:literal])+ $variant:ident $name:literal $severity:ident $remedy:literal,)*
+    })*) => {
         /// A kind of problem. Its name never changes, because alerts and programs match it.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Code {
-            $(#[doc = $name] $variant,)*
+            $($($(#[doc = $meaning])+ $variant,)*)*
         }
 
         impl Code {
-            /// All codes.
-            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+            /// All codes, by their heading in the manual.
+            pub const TOPICS: &[(&str, &[Self])] = &[$(($topic, &[$(Self::$variant,)*]),)*];
 
             /// The name in the API, the metric and the log.
             #[must_use]
             pub const fn name(self) -> &'static str {
-                match self { $(Self::$variant => $name,)* }
+                match self { $($(Self::$variant => $name,)*)* }
             }
 
             /// How urgent such a problem is.
             #[must_use]
             pub const fn severity(self) -> Severity {
-                match self { $(Self::$variant => Severity::$severity,)* }
+                match self { $($(Self::$variant => Severity::$severity,)*)* }
+            }
+
+            /// The doc comment of the code, in Markdown.
+            #[must_use]
+            pub const fn meaning(self) -> &'static str {
+                match self { $($(Self::$variant => concat!($($meaning),+),)*)* }
             }
 
             /// What an operator can do.
             #[must_use]
             pub const fn remedy(self) -> &'static str {
-                match self { $(Self::$variant => $remedy,)* }
+                match self { $($(Self::$variant => $remedy,)*)* }
             }
         }
     };
 }
 
 codes! {
-    NoMedia "no_media" Critical "Check the encoder or camera, and its network.",
-    VideoStopped "video_stopped" Critical "Check the video source of the encoder, or restart the encoder.",
-    AudioStopped "audio_stopped" Critical "Check the audio source of the encoder, or turn the track off.",
-    TimeStopped "time_stopped" Critical "Restart the encoder, or the pull with selvage pull restart.",
-    Undecodable "undecodable" Critical "Restart the encoder, and set its key frame interval to 2 s.",
-    EncoderSlow "encoder_slow" Warning "Lower the bit rate or the resolution, or give the encoder more CPU or bandwidth.",
-    TrackSkipped "track_skipped" Warning "Set the source to one program of H.264 or HEVC and AAC, with regular key frames and without scrambling.",
-    FramesDropped "frames_dropped" Warning "Check the network before the encoder or the gateway, the camera, or the server of the source.",
-    OutOfSync "out_of_sync" Warning "Restart the encoder or the camera, and check the sample rate of its audio.",
-    PacketsLost "packets_lost" Warning "Raise the SRT latency of the encoder, or lower its bit rate.",
-    SrtLatency "srt_latency" Warning "Set the SRT latency of the encoder, or srt.latency, to four round trips or more.",
-    NotForwarded "not_forwarded" Critical "Check the origins, and the network between them and this edge.",
-    PublisherLost "publisher_lost" Warning "Start the encoder again, and turn on its automatic reconnect.",
-    OnBackup "on_backup" Warning "Repair or start the main encoder. The stream returns to it by itself.",
-    StandbySilent "standby_silent" Warning "Check that encoder or camera, and its network.",
-    FallbackOnAir "fallback_on_air" Critical "Repair or start an encoder. To end the broadcast instead, run selvage kick with the name of the stream.",
-    KeyFrames "key_frames" Warning "Set the key frame interval of the encoder to 2 s.",
-    NotInHls "not_in_hls" Warning "Send H.264 and AAC, or add a rule that converts the stream.",
-    VideoCodec "video_codec" Info "Send H.264 if every browser must play the stream.",
-    NotInWebrtc "not_in_webrtc" Warning "Change the encoder's setting as the cause says, or give a worker FFmpeg and a free slot of jobs.transcodes.",
-    WebrtcUnreachable "webrtc_unreachable" Warning "Set webrtc.addresses to the address at which clients reach this server, and open its port for UDP.",
-    JobFailed "job_failed" Critical "Remove the cause; for a push or a pull, check the URL, the key and the other server. The job keeps trying.",
-    DestinationBusy "destination_busy" Critical "Drop the other publisher at the destination; it may be the connection of a lost worker. At nginx-rtmp, set drop_idle_publisher 10s. The push tries again every 2 s.",
-    JobStalled "job_stalled" Critical "Check the other server and the network, or the load of the worker; or restart the job.",
-    JobLagging "job_lagging" Warning "Lower the bit rate, or give the worker more bandwidth or cores.",
-    OnFallback "on_fallback" Warning "Repair the first source. The pull returns to it by itself.",
-    AudioLost "audio_lost" Warning "Install or repair FFmpeg at the worker, set the source to AAC, or set copy_audio or drop_audio in the rule.",
-    DemandUnmet "demand_unmet" Warning "Check the source if the name exists there. Viewers may also have mistyped it.",
-    DemandLimited "demand_limited" Warning "Look for a client that invents stream names. The pulls start as soon as there is room.",
-    JobLimit "job_limit" Critical "Remove or narrow rules, or look for a loop through another server.",
-    NoWorker "no_worker" Critical "Start an edge with jobs.worker = true that can run this rule.",
-    WrongPassphrase "wrong_passphrase" Warning "Set the same passphrase in the encoder and in the URL of the rule.",
-    NotRecorded "not_recorded" Critical "Check the recording folder of the origin. Recording continues by itself.",
-    RecordingStalled "recording_stalled" Critical "Check the disk of the origin, or use a faster one.",
-    RecordingTruncated "recording_truncated" Critical "Start the origins or repair their disks, and do not restart this edge while it keeps the frames.",
-    RecordingGap "recording_gap" Warning "Start origins that are down. Otherwise the frames are lost; the problems just before this one name the cause.",
-    RecordingOff "recording_off" Warning "Run selvage record start for this stream if it should be recorded.",
-    FileFailed "file_failed" Warning "Check record.files.folder, and get the missing file with selvage record export.",
-    UploadFailed "upload_failed" Warning "Check the object store and its credentials. Segments wait on the origin's disk.",
-    CopiesMissing "copies_missing" Warning "Check the disks of the other origins. Do not replace a disk until this ends.",
-    RepairFailed "repair_failed" Warning "Make everything in the recording folder readable and writable for the server.",
-    RecordingDamaged "recording_damaged" Critical "Check the disk. Copy the files from a backup, or accept the loss: remove them, or delete the session.",
-    SegmentsVanished "segments_vanished" Warning "Find out what removes files from the recording folder, and copy them back from a backup.",
-    SegmentsLeftAlone "segments_left_alone" Warning "Move the files to the folder of another stream to play them, or remove them.",
-    StoreShared "store_shared" Warning "Give each cluster its own folder or prefix. If the other cluster is gone for good, remove its marker from the bucket.",
-    DiskLow "disk_low" Warning "Free space, enlarge the disk, or set record.max_age or record.max_size.",
-    DiskFull "disk_full" Critical "Free space, enlarge the disk, or delete recordings.",
-    DiskUnwritable "disk_unwritable" Critical "Mount the disk for writing, give the server's user write permission, or free inodes.",
-    FolderLost "folder_lost" Critical "Mount the disk again, or restore the folder from a backup and restart the node.",
-    DiskStalled "disk_stalled" Critical "Check the disk or the network file system.",
-    LogUnwritable "log_unwritable" Critical "Free space on the disk of the data folder, or repair the disk. The server continues by itself; a restart would end the running streams.",
-    NodeSilent "node_silent" Critical "Start the node, or check its network. If it is an origin that is lost for good, run selvage cluster remove.",
-    NoMajority "no_majority" Critical "Start the missing origins, or check the network between the origins.",
-    SecondCluster "second_cluster" Critical "Start the missing origins. Give an origin with a wrong Raft log an empty folder, and start it with --join.",
-    OriginBehind "origin_behind" Warning "Check the disk and the network of this origin.",
-    NoOrigin "no_origin" Critical "Check the origins, the edge's setting origins, and the network between them.",
-    MemoryShort "memory_short" Warning "Give the node more memory, or add edges. If one address holds most of it and is no proxy or school of yours, ban it.",
-    ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",
-    CertificateExpiring "certificate_expiring" Warning "Renew the certificate. The node reads the new file by itself.",
-    CertificateInvalid "certificate_invalid" Critical "Replace the certificate. The node reads the new file by itself.",
-    CertificateMissing "certificate_missing" Critical "Check what the cause names. The server keeps asking the certificate authority, and a restart asks at once.",
-    RenewalFailed "renewal_failed" Warning "Check what the cause names before the certificate expires. The server keeps asking the certificate authority.",
-    ConfigNotApplied "config_not_applied" Warning "Correct the file, or restart the node if the cause says so.",
-    FolderUnusable "folder_unusable" Warning "Create or mount the folder, or correct the setting.",
-    AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
-    AuthorizationFailed "authorization_failed" Critical "Check the server that access.ask.url or access.tokens.key_url names.",
-    WebhookFailed "webhook_failed" Warning "Check the server of events.url. Events are sent again by themselves.",
-    TracesLost "traces_lost" Warning "Start the collector, or set trace.endpoint or OTEL_EXPORTER_OTLP_ENDPOINT to its port for OTLP over gRPC.",
+    "Encoders and cameras" {
+        /// The publisher is connected, but sends no audio or video.
+        NoMedia "no_media" Critical "Check the encoder or camera, and its network.",
+        /// Audio continues without video, or the announced video never came.
+        VideoStopped "video_stopped" Critical "Check the video source of the encoder, or restart the encoder.",
+        /// Video continues without audio, or the announced audio never came.
+        AudioStopped "audio_stopped" Critical "Check the audio source of the encoder, or turn the track off.",
+        /// Frames arrive, but their timestamps stand still.
+        TimeStopped "time_stopped" Critical "Restart the encoder, or the pull with selvage pull restart.",
+        /// A track has had no key frame, or no sequence header, in its first 12 s.
+        Undecodable "undecodable" Critical "Restart the encoder, and set its key frame interval to 2 s.",
+        /// The stream arrives at less than 75 % of real time.
+        EncoderSlow "encoder_slow" Warning "Lower the bit rate or the resolution, or give the encoder more CPU or bandwidth.",
+        /// The video or audio of an SRT encoder or a pull is left out. Selvage cannot read its codec, or the track is
+        /// scrambled, belongs to a second program, or has no key frames or parameter sets.
+        TrackSkipped "track_skipped" Warning "Set the source to one program of H.264 or HEVC and AAC, with regular key frames and without scrambling.",
+        /// An SRT encoder or the source of a pull delivers damaged frames, or lacks segments.
+        FramesDropped "frames_dropped" Warning "Check the network before the encoder or the gateway, the camera, or the server of the source.",
+        /// The clocks of audio and video differ in speed by more than a quarter.
+        OutOfSync "out_of_sync" Warning "Restart the encoder or the camera, and check the sample rate of its audio.",
+        /// Packets of an SRT publisher, pull or push were not repaired within the
+        /// [latency](docs/srt.md#latency-and-loss), so frames are missing.
+        PacketsLost "packets_lost" Warning "Raise the SRT latency of the encoder, or lower its bit rate.",
+        /// [WebRTC](docs/webrtc.md#what-a-viewer-gets) viewers lack a track, because it needs a conversion that does
+        /// not run.
+        NotInWebrtc "not_in_webrtc" Warning "Change the encoder's setting as the cause says, or give a worker FFmpeg and a free slot of jobs.transcodes.",
+        /// A WebRTC client has received the edge's answer with its [addresses](docs/webrtc.md#addresses), but none of
+        /// the client's packets has arrived. The problem ends when another client connects, or after 5 minutes.
+        WebrtcUnreachable "webrtc_unreachable" Warning "Set webrtc.addresses to the address at which clients reach this server, and open its port for UDP.",
+        /// The latency of an SRT publisher, pull or push is less than three round trips.
+        SrtLatency "srt_latency" Warning "Set the SRT latency of the encoder, or srt.latency, to four round trips or more.",
+        /// An encoder has lost its connection or its edge, and has not returned. This problem also begins if the
+        /// encoder has lost its connection or needed the fallback three times in a row within seconds, or if the
+        /// fallback's time is over.
+        PublisherLost "publisher_lost" Warning "Start the encoder again, and turn on its automatic reconnect.",
+        /// A [backup encoder](docs/on-air.md) is on air.
+        OnBackup "on_backup" Warning "Repair or start the main encoder. The stream returns to it by itself.",
+        /// A source on [standby](docs/on-air.md) is connected, but sends nothing, so it cannot go on air.
+        StandbySilent "standby_silent" Warning "Check that encoder or camera, and its network.",
+        /// The [fallback](docs/on-air.md#add-a-fallback) is on air, because no encoder sends.
+        FallbackOnAir "fallback_on_air" Critical "Repair or start an encoder. To end the broadcast instead, run selvage kick with the name of the stream.",
+        /// No origin accepts the stream from the publisher's edge.
+        NotForwarded "not_forwarded" Critical "Check the origins, and the network between them and this edge.",
+        /// Key frames are 4.5 s or more apart.
+        KeyFrames "key_frames" Warning "Set the key frame interval of the encoder to 2 s.",
+        /// HLS [cannot carry](docs/streams.md#tracks-that-hls-cannot-carry) a codec of the stream, unless it is
+        /// [converted](docs/adaptive-bitrate.md).
+        NotInHls "not_in_hls" Warning "Send H.264 and AAC, or add a rule that converts the stream.",
+        /// Some browsers cannot play the [video codec](docs/codecs.md).
+        VideoCodec "video_codec" Info "Send H.264 if every browser must play the stream.",
+    }
+    "Pushes, pulls and transcodes" {
+        /// The attempts of a job keep failing. The cause is the job's [last error](docs/jobs.md#states-and-errors).
+        JobFailed "job_failed" Critical "Remove the cause; for a push or a pull, check the URL, the key and the other server. The job keeps trying.",
+        /// The destination of a push [has another publisher](docs/jobs.md#the-destination-says-already-publishing) of
+        /// the stream, such as the dead connection of a lost worker.
+        DestinationBusy "destination_busy" Critical "Drop the other publisher at the destination; it may be the connection of a lost worker. At nginx-rtmp, set drop_idle_publisher 10s. The push tries again every 2 s.",
+        /// A job does not get started, or its destination or FFmpeg accepts no data.
+        JobStalled "job_stalled" Critical "Check the other server and the network, or the load of the worker; or restart the job.",
+        /// The destination or FFmpeg is slower than the stream.
+        JobLagging "job_lagging" Warning "Lower the bit rate, or give the worker more bandwidth or cores.",
+        /// A pull uses a spare URL from its key `fallback`, because its [first source has
+        /// failed](docs/cameras.md#when-a-source-fails).
+        OnFallback "on_fallback" Warning "Repair the first source. The pull returns to it by itself.",
+        /// A pull publishes only video, because FFmpeg is missing or cannot [convert the audio](docs/cameras.md#audio).
+        /// This problem also begins if the FFmpeg that converts audio for a pull, a push or WebRTC has hung.
+        AudioLost "audio_lost" Warning "Install or repair FFmpeg at the worker, set the source to AAC, or set copy_audio or drop_audio in the rule.",
+        /// A pull on demand has a pattern, and its source has delivered nothing for a name that a viewer asked for.
+        DemandUnmet "demand_unmet" Warning "Check the source if the name exists there. Viewers may also have mistyped it.",
+        /// Viewers ask for more streams than [may start at a time](docs/jobs.md#limits).
+        DemandLimited "demand_limited" Warning "Look for a client that invents stream names. The pulls start as soon as there is room.",
+        /// The rules ask for more jobs than [a cluster runs](docs/jobs.md#limits), possibly because of a
+        /// [loop](docs/jobs.md#loops).
+        JobLimit "job_limit" Critical "Remove or narrow rules, or look for a loop through another server.",
+        /// No [worker](docs/jobs.md#workers) can run the job, or the last edge with its rule is gone.
+        NoWorker "no_worker" Critical "Start an edge with jobs.worker = true that has the rule, allows its host, and has FFmpeg if the rule needs it.",
+        /// An SRT handshake has failed, because the passphrases differ.
+        WrongPassphrase "wrong_passphrase" Warning "Set the same passphrase in the encoder and in the URL of the rule.",
+    }
+    "Recordings and disks" {
+        /// A stream that should be recorded loses its frames.
+        NotRecorded "not_recorded" Critical "Remove the cause, and check the recording folder of the origin. Recording continues by itself.",
+        /// Segments wait for a disk that hangs or is too slow.
+        RecordingStalled "recording_stalled" Critical "Check the disk of the origin, or use a faster one.",
+        /// Frames in the middle of a publish were not recorded, after a long outage or a disk failure. A missing
+        /// beginning or end, and a pause by `selvage record stop`, do not count as gaps. An origin that restarts
+        /// forgets the gaps that it has found.
+        RecordingGap "recording_gap" Warning "Start origins that are down. Otherwise the frames are lost; the problems just before this one name the cause.",
+        /// A publish has ended, and no origin has stored its last seconds. The publisher's edge keeps these frames for
+        /// 10 minutes, and then drops them.
+        RecordingTruncated "recording_truncated" Critical "Start the origins or repair their disks, and do not restart this edge while it keeps the frames.",
+        /// A rule or the publisher asks for a recording, but recording was turned off for this stream, which belongs to
+        /// no channel.
+        RecordingOff "recording_off" Warning "Run selvage record start if the stream should be recorded. Otherwise take it out of record.streams.",
+        /// The last [file](docs/recordings.md#files-of-a-certain-length) could not be written. The problem ends when a
+        /// later file is written.
+        FileFailed "file_failed" Warning "Check record.files.folder, and get the missing file with selvage record export.",
+        /// The [object store](docs/recordings.md#object-storage) accepts no segments.
+        UploadFailed "upload_failed" Warning "Check the object store and its credentials. Segments wait on the origin's disk.",
+        /// Segments lack [copies](docs/storage.md#copies), and none are being made.
+        CopiesMissing "copies_missing" Warning "Check the other origins and their disks. Do not replace a disk until this ends.",
+        /// Recordings cannot be checked, or old ones cannot be removed.
+        RepairFailed "repair_failed" Warning "Make everything in the recording folder readable and writable for the server.",
+        /// Segments fail their [checksum](docs/storage.md#checksums), and there is no good copy. The cause lists the
+        /// times of these segments.
+        RecordingDamaged "recording_damaged" Critical "Check the disk. Copy the files from a backup, or accept the loss: remove them, or delete the session.",
+        /// Something has removed files from the recording folder, and there is no copy. The problem is shown for an
+        /// hour.
+        SegmentsVanished "segments_vanished" Warning "Find out what removes files from the recording folder, and copy them back from a backup.",
+        /// Files of a deleted or replaced recording were not removed, because they [may belong to another
+        /// server](docs/storage.md#files-of-other-servers).
+        SegmentsLeftAlone "segments_left_alone" Warning "Move the files to the folder of another stream to play them, or remove them.",
+        /// [another cluster](docs/storage.md#two-clusters-on-one-store) uses the recording folder or the bucket's
+        /// prefix.
+        StoreShared "store_shared" Warning "Give each cluster its own folder or prefix. If the other cluster is gone for good, remove its marker from the bucket.",
+        /// A disk will be full within `problems.disk`, or is nearly full.
+        DiskLow "disk_low" Warning "Free space, enlarge the disk, or set record.max_age or record.max_size.",
+        /// The free space is less than `record.keep_free` on the disk of the recordings, or less than 128 MiB on the
+        /// disk of the Raft log.
+        DiskFull "disk_full" Critical "Free space, enlarge the disk, or delete recordings.",
+        /// No file can be created in the recording folder or the data folder. The origin is not ready.
+        DiskUnwritable "disk_unwritable" Critical "Mount the disk for writing, give the server's user write permission, or free inodes.",
+        /// The data folder or the recording folder was removed, replaced or unmounted.
+        FolderLost "folder_lost" Critical "Mount the disk again, or restore the folder from a backup and restart the node.",
+        /// The disk of the Raft log is full, fails or hangs. Running streams continue, but [nothing new can
+        /// begin](docs/disks.md).
+        LogUnwritable "log_unwritable" Critical "Free space on the disk of the data folder, or repair the disk. The server continues by itself; a restart would end the running streams.",
+        /// A disk does not answer.
+        DiskStalled "disk_stalled" Critical "Check the disk or the network file system.",
+        /// `vod.folder`, `apps.folder` or `record.files.folder` cannot be used.
+        FolderUnusable "folder_unusable" Warning "Create or mount the folder, or correct the setting.",
+    }
+    "Nodes and their configuration" {
+        /// An origin does not answer, or an edge has vanished without shutting down.
+        NodeSilent "node_silent" Critical "Start the node, or check its network. If it is an origin that is lost for good, run selvage cluster remove.",
+        /// An origin knows no leader, so nothing new can start.
+        NoMajority "no_majority" Critical "Start the missing origins, or check the network between the origins.",
+        /// Origins have [two Raft logs](docs/clustering.md#two-clusters), usually because one lost its disk and started
+        /// without `--join`.
+        SecondCluster "second_cluster" Critical "Start the missing origins. Give an origin with a wrong Raft log an empty folder, and start it with --join. If the new Raft log is intended, stop the old origins and restart the nodes that report this problem.",
+        /// An origin lacks the newest entries of the Raft log, or was removed from the cluster. Its [readiness
+        /// probe](docs/troubleshooting.md#an-origin-is-not-ready) gives the reason.
+        OriginBehind "origin_behind" Warning "Check the disk and the network of this origin.",
+        /// An edge is not ready, usually because it reaches no origin.
+        NoOrigin "no_origin" Critical "Check the origins, the edge's setting origins, the link secret, and the network between the edge and the origins.",
+        /// The [memory budget](docs/limits.md#the-memory-budget) of a node refuses viewers.
+        MemoryShort "memory_short" Warning "Give the node more memory, or add edges. If one address holds most of it and is no proxy or school of yours, ban it.",
+        /// A node's clock differs from the origins' by 5 s or more.
+        ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",
+        /// A certificate expires within `problems.certificate`.
+        CertificateExpiring "certificate_expiring" Warning "Renew the certificate. The node reads the new file by itself.",
+        /// A certificate has expired, or is not valid yet.
+        CertificateInvalid "certificate_invalid" Critical "Replace the certificate, or correct the clock. The node reads a new file by itself.",
+        /// A server with a `domain` has [no valid certificate](docs/https.md#when-there-is-no-certificate), so HTTPS
+        /// and RTMPS do not work.
+        CertificateMissing "certificate_missing" Critical "Check what the cause names. The server keeps asking the certificate authority, and a restart asks at once.",
+        /// The certificate of the `domain` is still valid, but its [renewal has
+        /// failed](docs/https.md#when-there-is-no-certificate).
+        RenewalFailed "renewal_failed" Warning "Check what the cause names before the certificate expires. The server keeps asking the certificate authority.",
+        /// A configuration file, a key file or a certificate has
+        /// [changed](docs/configuration.md#changes-while-a-node-runs), and the change is not in effect.
+        ConfigNotApplied "config_not_applied" Warning "Correct the file, or restart the node if the cause says so.",
+        /// A public port accepts the admin token without TLS.
+        AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
+        /// The [authorization webhook](docs/back-ends.md) or the key set for tokens does not answer.
+        AuthorizationFailed "authorization_failed" Critical "Check the server that access.ask.url or access.tokens.key_url names.",
+        /// The [event webhook](docs/events.md#webhook) accepts no events.
+        WebhookFailed "webhook_failed" Warning "Check the server of events.url. Events are sent again by themselves.",
+        /// The collector of [traces](docs/observability.md#traces) accepts no spans.
+        TracesLost "traces_lost" Warning "Start the collector, or set trace.endpoint or OTEL_EXPORTER_OTLP_ENDPOINT to its port for OTLP over gRPC, usually 4317.",
+    }
 }

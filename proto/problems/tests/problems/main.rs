@@ -8,5 +8,4 @@ mod bench;
 mod cluster;
 mod encoders;
 mod jobs;
-mod manual;
 mod storage;
