@@ -12,6 +12,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use api::Words as _;
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::{AddRequest, ClusterStatus, RemoveRequest, Removed, StatusRequest};
 use node::config::Validate;
@@ -492,7 +493,7 @@ fn status_value(status: &ClusterStatus) -> Value {
             "node": member.node,
             "name": member.name,
             "address": member.address,
-            "role": api::cluster::role(status, member),
+            "role": api::cluster::role(status, member).word(),
             "matched": leads.then_some(member.matched),
             "active": leads.then_some(member.active),
         })
@@ -548,7 +549,7 @@ fn table(status: &ClusterStatus) -> String {
     }
     let leads = status.leader == status.node;
     for member in &status.members {
-        let role = api::cluster::role(status, member);
+        let role = api::cluster::role(status, member).word();
         text.push_str(&format!(
             "member={} name={} address={} role={role}",
             member.node, member.name, member.address

@@ -5,6 +5,7 @@ use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::response::PosterFile;
 use http::Method;
 use model::url::encode;
 use serde_json::{Value, json};
@@ -115,9 +116,9 @@ impl Poster {
             }
             Self::Save { channel, file } => {
                 let answer = channel.ask(Method::GET, "/poster", None).await?;
-                let (poster, bytes) = api::channels::Poster::read_with_file(&answer)
-                    .ok_or_else(|| Failure::Refused("the answer has no poster".to_owned()))?;
-                let written = File::create_new(file).and_then(|mut it| it.write_all(&bytes));
+                let PosterFile { poster, data } = serde_json::from_value(answer)
+                    .map_err(|_| Failure::Refused("the answer has no poster".to_owned()))?;
+                let written = File::create_new(file).and_then(|mut it| it.write_all(&data.0));
                 written.map_err(|source| failure(file, source))?;
                 channel.admin.print(&json!(poster), "")
             }

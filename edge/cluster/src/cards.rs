@@ -7,6 +7,7 @@ use std::time::Duration;
 use access::channel::ChannelName;
 use access::issued::Hash;
 use api::channels::{CHANNELS_MAX, Card, Poster};
+use api::response::PosterFile;
 use bytes::Bytes;
 use node::admin::ApiCall;
 use node::budget::Budget;
@@ -108,8 +109,8 @@ impl Cards {
         let fetch = async {
             let _fetching = self.poster_fetches.acquire().await;
             let fetched = self.fetch(name, "poster").await;
-            match fetched.as_ref().and_then(Poster::read_with_file) {
-                Some((fetched, file)) if fetched == *poster => Ok(file),
+            match fetched.and_then(|it| serde_json::from_value::<PosterFile>(it).ok()) {
+                Some(file) if file.poster.id == poster.id => Ok(Bytes::from(file.data.0)),
                 Some(_) | None => Err(()),
             }
         };

@@ -137,7 +137,7 @@ impl ChannelPages {
             false => "no-cache",
         };
         let headers = [
-            (header::CONTENT_TYPE, poster.kind.media_type()),
+            (header::CONTENT_TYPE, poster.media_type()),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::CACHE_CONTROL, cached),

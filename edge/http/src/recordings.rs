@@ -208,7 +208,9 @@ impl Recordings {
         let stream = grant.stream().path();
         match api::recordings::sessions(stream, &found.timeline, &found.grouping, found.is_recorded)
         {
-            Some(mut shown) => {
+            Some((summary, sessions)) => {
+                let mut shown = serde_json::json!(summary);
+                shown["sessions"] = serde_json::json!(sessions);
                 shown["current"] = found.current_session().map(|id| id.0).into();
                 respond(
                     ("application/json", "no-cache"),

@@ -12,6 +12,7 @@ use node::admin::{Api, ApiCall, ApiReply};
 use node::origins::OriginList;
 
 use node::problems::Problems;
+use serde_json::json;
 
 use super::status::Operators;
 use edge_cluster::library::Library;
@@ -58,7 +59,7 @@ impl Backend {
                         draining: self.problems.with(|node, now| node.draining(now)),
                         unreported: vec!["origins".to_owned()],
                     };
-                    ApiReply::new(200, &known.list(stream.as_ref(), page))
+                    ApiReply::new(200, &json!(known.list(stream.as_ref(), page)))
                 }
             },
             Ok(Request::EventLog(wanted)) => match self.ask_origin(call).await {
@@ -67,9 +68,10 @@ impl Backend {
                 None if wanted.resumes => ApiReply::error(503, "unavailable", "no origin answers"),
                 None => ApiReply::new(
                     200,
-                    &self
-                        .problems
-                        .with(|node, _| api::events::list(node, wanted.clone())),
+                    &json!(
+                        self.problems
+                            .with(|node, _| api::events::list(node, wanted.clone()))
+                    ),
                 ),
             },
             Ok(Request::Deploy { .. } | Request::Import(_)) => {

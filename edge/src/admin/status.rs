@@ -321,7 +321,7 @@ impl Operators {
             if revokes {
                 api::live::check_confirmed(&unconfirmed)?;
             }
-            Ok(prepared.response)
+            Ok(prepared.issued.map_or_else(|| json!({}), |it| json!(it)))
         };
         ApiReply::of(response.await.map_err(Error::into_parts))
     }

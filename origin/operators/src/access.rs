@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use api::live::{check_confirmed, refuse_ban};
+use api::response::{Bans, IssuedKey, Keys};
 use api::{ClientId, Error, KeyChange};
 use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
 use fabric::v1::session_question::Wanted;
 use fabric::v1::{AccessBan, AccessChange, SessionPage};
-use serde_json::{Value, json};
 use tonic::Request;
 
 use super::running::{CHANGE_TIMEOUT, Running, decided};
@@ -54,7 +54,7 @@ impl Running {
         check_confirmed(&self.change(AccessChange { change }).await?)
     }
 
-    pub(super) async fn bans(&self) -> Value {
+    pub(super) async fn bans(&self) -> Bans {
         self.catch_up().await;
         api::state::bans(&self.raft.access().borrow(), node::clock::now_ms() / 1_000)
     }
@@ -62,13 +62,12 @@ impl Running {
     /// A ban without a duration replaces the one before, and disconnects nobody.
     pub(super) async fn lift_ban(&self, whom: String) -> Result<(), Error> {
         let bans = self.bans().await;
-        let all = bans["bans"].as_array().into_iter().flatten();
         // One network has many spellings.
         let network = |name: &str| name.parse::<access::Network>().ok();
         let is_meant = |name: &&str| {
             *name == whom || network(name).is_some_and(|it| Some(it) == network(&whom))
         };
-        let name = all.filter_map(|ban| ban["name"].as_str()).find(is_meant);
+        let name = bans.bans.iter().map(|ban| ban.name.as_str()).find(is_meant);
         let name = name.ok_or_else(|| Error::NotFound(format!("there is no ban of {whom}")))?;
         self.ban(name.to_owned(), 0, true).await
     }
@@ -116,13 +115,13 @@ impl Running {
         }
     }
 
-    pub(super) async fn keys(&self) -> Value {
+    pub(super) async fn keys(&self) -> Keys {
         self.catch_up().await;
-        let keys: Value = serde_json::from_str(&self.access.list()).unwrap_or_default();
-        json!({ "keys": keys })
+        self.access.list()
     }
 
-    pub(super) async fn change_key(&self, change: KeyChange) -> Result<Value, Error> {
+    /// Returns the new secret, unless the change is a revocation.
+    pub(super) async fn change_key(&self, change: KeyChange) -> Result<Option<IssuedKey>, Error> {
         let revokes = matches!(change, KeyChange::Revoke(_));
         let prepared = change.prepare(node::admin::new_key)?;
         let unconfirmed = self.change(prepared.change).await?;
@@ -130,7 +129,7 @@ impl Running {
         if revokes {
             check_confirmed(&unconfirmed)?;
         }
-        Ok(prepared.response)
+        Ok(prepared.issued)
     }
 
     /// Returns the edges that have not confirmed the change.

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use api::Error;
+use api::response::{Applications, Deployment, Log, Reloaded};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::apps_client::AppsClient;
 use fabric::v1::apps_server::Apps as _;
 use fabric::v1::{AppDeployment, AppReload, AppsReport};
 use node::task::boxed;
-use serde_json::{Value, json};
 use tokio::time::Instant;
 use tonic::Request;
 
@@ -22,12 +22,12 @@ const DEPLOY_TIMEOUT: Duration = Duration::from_secs(30);
 const SPREAD_AGAIN: Duration = Duration::from_millis(200);
 
 impl Running {
-    pub(super) async fn applications(&self) -> Value {
+    pub(super) async fn applications(&self) -> Applications {
         let (reports, silent) = self.reports(&BTreeMap::new()).await;
         api::apps::list(&reports, &silent)
     }
 
-    pub(super) async fn app_log(&self, after: &str) -> Result<Value, Error> {
+    pub(super) async fn app_log(&self, after: &str) -> Result<Log, Error> {
         let known = api::apps::places(after).map_err(Error::Invalid)?;
         let (reports, silent) = self.reports(&known).await;
         Ok(api::apps::log(&reports, &silent, &known))
@@ -53,7 +53,7 @@ impl Running {
         (reports, silent)
     }
 
-    pub(super) async fn reload(&self, app: String) -> Result<Value, Error> {
+    pub(super) async fn reload(&self, app: String) -> Result<Reloaded, Error> {
         let reload = AppReload {
             name: app.clone(),
             ..AppReload::default()
@@ -72,13 +72,17 @@ impl Running {
         api::apps::reloaded(&app, counts.collect())
     }
 
-    pub(super) async fn import(&self, import: api::Import) -> Result<Value, Error> {
-        let changed = decided(DEPLOY_TIMEOUT, self.apps.apps().import(import)).await?;
-        Ok(json!({ "changed": changed }))
+    /// Returns whether the object has changed.
+    pub(super) async fn import(&self, import: api::Import) -> Result<bool, Error> {
+        decided(DEPLOY_TIMEOUT, self.apps.apps().import(import)).await
     }
 
     /// Puts a version into the log, and waits until all origins know it, except for silent ones. Without `files`, it goes back one version.
-    pub(super) async fn deploy(&self, app: &str, files: Option<String>) -> Result<Value, Error> {
+    pub(super) async fn deploy(
+        &self,
+        app: &str,
+        files: Option<String>,
+    ) -> Result<Deployment, Error> {
         let deployment = Request::new(AppDeployment {
             name: app.to_owned(),
             files: files.unwrap_or_default(),
@@ -87,11 +91,10 @@ impl Running {
         let until = Instant::now() + CHANGE_TIMEOUT;
         loop {
             let (reports, silent) = self.reports(&BTreeMap::new()).await;
-            let (answer, is_in_all_reports) =
-                api::apps::deployed(&reports, &silent, app, &deployed.get_ref().version);
+            let answer = api::apps::deployed(&reports, &silent, app, &deployed.get_ref().version);
             let mut awaited = self.raft.others().await;
             awaited.retain(|it| !it.is_silent() && silent.iter().any(|name| name == it.name()));
-            if is_in_all_reports && awaited.is_empty() || Instant::now() >= until {
+            if answer.without.is_empty() && awaited.is_empty() || Instant::now() >= until {
                 return Ok(answer);
             }
             tokio::time::sleep(SPREAD_AGAIN).await;

@@ -17,7 +17,7 @@ use tokio::time::MissedTickBehavior;
 use tracing::debug;
 
 use super::Operators;
-use super::running::Running;
+use super::running::{Running, reply};
 use origin_raft::Leadership;
 
 /// While nothing is on air or watched, edges are asked at every fifth count only, for viewers of recordings.
@@ -48,7 +48,9 @@ impl Running {
         let shown = node::task::spawn_blocking(move || request.answer(&tables, now_ms())).await;
         let shown = shown.map_err(|error| Error::Unavailable(error.to_string()))?;
         Ok(match shown? {
-            Shown::Json(value) => ApiReply::new(200, &value),
+            Shown::List(list) => reply(list),
+            Shown::Broadcast(broadcast) => reply(broadcast),
+            Shown::History(history) => reply(history),
             Shown::Csv(text) => ApiReply::csv(text),
         })
     }

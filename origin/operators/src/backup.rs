@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use api::response::{self, Base64, Snapshot, StoredStreams};
 use api::{Backup, Error, Page};
-use base64::Engine as _;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::operate_client::OperateClient;
 use fabric::v1::recordings_client::RecordingsClient;
@@ -18,11 +18,10 @@ use futures_util::TryStreamExt as _;
 use model::{StreamKey, VhostName};
 use node::admin::{ApiReply, Content, VERSION};
 use node::task::boxed;
-use serde_json::{Value, json};
 use tracing::info;
 
 use self::snapshots::Snapshots;
-use super::running::Running;
+use super::running::{Running, reply};
 
 /// Bytes of the state or of a file in one response.
 const PART_BYTES: usize = 4 << 20;
@@ -52,9 +51,11 @@ impl Backups {
 }
 
 impl Part {
-    fn show(&self) -> Value {
-        let data = base64::engine::general_purpose::STANDARD.encode(&self.data);
-        json!({"data": data, "last": self.is_last})
+    fn into_reply(self) -> ApiReply {
+        reply(response::Part {
+            data: Base64(self.data),
+            last: self.is_last,
+        })
     }
 }
 
@@ -64,43 +65,46 @@ impl Running {
             return self.ask_origin(origin, request.target()).await;
         }
         let apps = self.backups.apps.clone();
-        let answer = match request {
-            Backup::Begin => self.take_snapshot().await?,
-            Backup::State { id, part, .. } => self.backups.snapshots.part(&id, part).await?.show(),
-            Backup::Streams(page) => self.stored_streams(&page).await?,
+        Ok(match request {
+            Backup::Begin => reply(self.take_snapshot().await?),
+            Backup::State { id, part, .. } => {
+                self.backups.snapshots.part(&id, part).await?.into_reply()
+            }
+            Backup::Streams(page) => reply(self.stored_streams(&page).await?),
             Backup::Segments { stream, open, page } => {
                 let query = RecordingQuery {
                     follows: open,
                     ..RecordingQuery::default()
                 };
                 let (lists, silent) = self.lists_for(&stream, query).await?;
-                api::backup::segments(&lists, &silent, &page)
+                reply(api::backup::segments(&lists, &silent, &page))
             }
-            Backup::Files { page, .. } => api::backup::files(files::list(apps).await?, &page),
-            Backup::File { path, part, .. } => files::read(apps, path, part).await?.show(),
-        };
-        Ok(ApiReply::new(200, &answer))
+            Backup::Files { page, .. } => {
+                reply(api::backup::files(files::list(apps).await?, &page))
+            }
+            Backup::File { path, part, .. } => files::read(apps, path, part).await?.into_reply(),
+        })
     }
 
     /// The snapshot has every change that was acknowledged before the request.
-    async fn take_snapshot(&self) -> Result<Value, Error> {
+    async fn take_snapshot(&self) -> Result<Snapshot, Error> {
         self.raft.barrier().await?;
         let (state, status) = (self.raft.state().await?, self.raft.status(false).await?);
         let entry = state.index().0;
         let id = self.backups.snapshots.keep(state)?;
         info!(entry, "a backup reads the state of the Raft log");
         let origins: Vec<_> = status.members.into_iter().map(|it| it.name).collect();
-        Ok(json!({
-            "origin": self.raft.name(),
-            "id": id,
-            "entry": entry,
-            "version": VERSION,
-            "origins": origins,
-        }))
+        Ok(Snapshot {
+            origin: self.raft.name().to_owned(),
+            id,
+            entry,
+            version: VERSION.to_owned(),
+            origins,
+        })
     }
 
     /// The streams of the catalog and of all stores, and the live ones: their first segment may not be stored yet.
-    async fn stored_streams(&self, page: &Page) -> Result<Value, Error> {
+    async fn stored_streams(&self, page: &Page) -> Result<StoredStreams, Error> {
         self.raft.barrier().await?;
         let others = self.others(ORIGIN_TIMEOUT, |origin| {
             boxed(async move {

@@ -8,9 +8,11 @@ mod posters;
 
 use access::channel::{ChannelName, Role};
 use api::channels::{
-    self, CHANNELS_MAX, ChannelRequest, Row, Settings, View, name_rule, stream_key, unknown,
+    self, CHANNELS_MAX, ChannelRequest, Row, View, name_rule, stream_key, unknown,
 };
 use api::live::check_confirmed;
+use api::response::{AddedRule, Channel, Channels, CreatedChannel, Done};
+use api::settings::Changes;
 use api::{Error, Page};
 use bytes::Bytes;
 use jobs::{Definition, Kind};
@@ -19,13 +21,12 @@ use ledger::tables::Write;
 use model::LogIndex;
 use node::admin::ApiReply;
 use node::task::boxed;
-use serde_json::{Value, json};
 use tracing::info;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided};
+use super::running::{CHANGE_TIMEOUT, Running, decided, reply};
 
 impl Running {
-    pub(super) async fn channels(&self, page: Page) -> Result<Value, Error> {
+    pub(super) async fn channels(&self, page: Page) -> Result<Channels, Error> {
         self.catch_up().await;
         let (access, tables, known) = (self.keys_now(), self.raft.tables(), self.known().await);
         self.live(&|live| {
@@ -50,37 +51,43 @@ impl Running {
         if !matches!(request, ChannelRequest::Create(_)) {
             self.channel_row(&name)?;
         }
-        let (name, done) = (&name, |()| json!({}));
-        let answer = match request {
-            ChannelRequest::Get => boxed(self.show_channel(name)).await,
+        let (name, done) = (&name, |()| reply(Done {}));
+        match request {
+            ChannelRequest::Get => boxed(self.show_channel(name)).await.map(reply),
             ChannelRequest::Card => {
                 let access = self.keys_now();
-                Ok(json!(
-                    self.view(name, &self.channel_row(name)?, &access).card()
+                Ok(reply(
+                    self.view(name, &self.channel_row(name)?, &access).card(),
                 ))
             }
-            ChannelRequest::Poster => self.poster(name),
-            ChannelRequest::Create(settings) => boxed(self.create_channel(name, settings)).await,
-            ChannelRequest::Change(settings) => boxed(self.change_channel(name, settings)).await,
+            ChannelRequest::Poster => self.poster(name).map(reply),
+            ChannelRequest::Create(settings) => {
+                boxed(self.create_channel(name, settings)).await.map(reply)
+            }
+            ChannelRequest::Change(settings) => {
+                boxed(self.change_channel(name, settings)).await.map(reply)
+            }
             ChannelRequest::Delete { with_recording } => {
                 boxed(self.delete_channel(name, with_recording))
                     .await
                     .map(done)
             }
-            ChannelRequest::NewKey { grace } => boxed(self.new_stream_key(name, grace)).await,
-            ChannelRequest::SetPoster => boxed(self.set_poster(name, body)).await,
+            ChannelRequest::NewKey { grace } => {
+                boxed(self.new_stream_key(name, grace)).await.map(reply)
+            }
+            ChannelRequest::SetPoster => boxed(self.set_poster(name, body)).await.map(reply),
             ChannelRequest::RemovePoster => boxed(self.replace_poster(name, None)).await.map(done),
             ChannelRequest::NewLink { label, seconds } => {
-                boxed(self.new_link(name, label, seconds)).await
+                boxed(self.new_link(name, label, seconds)).await.map(reply)
             }
             ChannelRequest::RevokeLink(id) => boxed(self.revoke_link(name, &id)).await.map(done),
-            ChannelRequest::Preview => boxed(self.new_preview(name)).await,
+            ChannelRequest::Preview => boxed(self.new_preview(name)).await.map(reply),
             ChannelRequest::SetRule(rule) => {
                 let rule = name_rule(name, *rule, &self.jobs.stored())?;
                 if let Some(refusal) = self.ask_to_confirm(&rule) {
                     return Ok(refusal);
                 }
-                boxed(self.set_rule(name, rule)).await
+                boxed(self.set_rule(name, rule)).await.map(reply)
             }
             ChannelRequest::RemoveDestination(rule) => {
                 let is_meant = |it: &str| it == rule || it == format!("{name}.{rule}");
@@ -97,28 +104,33 @@ impl Running {
                     .await
                     .map(done)
             }
-        };
-        Ok(ApiReply::new(200, &answer?))
+        }
     }
 
-    async fn show_channel(&self, name: &ChannelName) -> Result<Value, Error> {
+    async fn show_channel(&self, name: &ChannelName) -> Result<Channel, Error> {
         let (access, row, known) = (self.keys_now(), self.channel_row(name)?, self.known().await);
         let (view, stream) = (self.view(name, &row, &access), name.stream());
         let mut shown = self
             .live(&|live| {
-                let mut shown = view.summary(live, &known);
-                shown["on_air"] = live.stream(&stream).unwrap_or_default();
-                Ok(shown)
+                Ok(Channel {
+                    summary: view.summary(live, &known),
+                    on_air: live.stream(&stream).ok(),
+                    ..Channel::default()
+                })
             })
             .await?;
         let rules = self.jobs.of_channel(name, &known).await;
         view.add_details(&mut shown, &self.raft.tables(), rules, now());
         let configured = self.recordings.recorder().configured_max_age(&stream);
-        shown["configured_keep_seconds"] = configured.as_secs().into();
+        shown.configured_keep_seconds = configured.as_secs();
         Ok(shown)
     }
 
-    async fn create_channel(&self, name: &ChannelName, settings: Settings) -> Result<Value, Error> {
+    async fn create_channel(
+        &self,
+        name: &ChannelName,
+        settings: Changes,
+    ) -> Result<CreatedChannel, Error> {
         self.check_retention(&settings)?;
         if self.raft.tables().rows::<Row>().count() >= CHANNELS_MAX {
             return Err(Error::Refused(format!(
@@ -135,26 +147,29 @@ impl Running {
         }
         info!(%name, "a channel is created");
         // Edges show no texts before there is a revision.
-        let mut unconfirmed = self.set_private(name, settings.is_private).await?;
+        let mut unconfirmed = self.set_private(name, settings.private).await?;
         unconfirmed.extend(self.new_revision(name).await?);
         self.set_recording(name, &settings).await?;
         let key = match stream_key(name, &self.keys_now(), now()) {
-            Some(_) => Value::Null,
-            None => self.new_stream_key(name, 0).await?["key"].take(),
+            Some(_) => None,
+            None => Some(self.new_stream_key(name, 0).await?.key),
         };
         // The response has the only copy of the key, so a missing confirmation by an edge fails the request only for a private channel.
-        if settings.is_private == Some(true) {
+        if settings.private == Some(true) {
             confirmed(unconfirmed)?;
         }
         self.catch_up().await;
-        let mut shown = self.show_channel(name).await?;
-        shown["key"] = key;
-        Ok(shown)
+        let channel = self.show_channel(name).await?;
+        Ok(CreatedChannel { channel, key })
     }
 
-    async fn change_channel(&self, name: &ChannelName, settings: Settings) -> Result<Value, Error> {
+    async fn change_channel(
+        &self,
+        name: &ChannelName,
+        settings: Changes,
+    ) -> Result<Channel, Error> {
         self.check_retention(&settings)?;
-        let closes = settings.is_private.filter(|is_private| *is_private);
+        let closes = settings.private.filter(|is_private| *is_private);
         let mut unconfirmed = self.set_private(name, closes).await?;
         let change = |row: Option<Row>| row.map(|row| settings.apply(row));
         decided(CHANGE_TIMEOUT, self.raft.update(name.as_str(), change)).await?;
@@ -163,7 +178,7 @@ impl Running {
             unconfirmed.extend(self.new_revision(name).await?);
         }
         if closes.is_none() {
-            unconfirmed.extend(self.set_private(name, settings.is_private).await?);
+            unconfirmed.extend(self.set_private(name, settings.private).await?);
         }
         self.set_recording(name, &settings).await?;
         confirmed(unconfirmed)?;
@@ -245,7 +260,7 @@ impl Running {
         Ok(())
     }
 
-    fn check_retention(&self, settings: &Settings) -> Result<(), Error> {
+    fn check_retention(&self, settings: &Changes) -> Result<(), Error> {
         let removes = settings.keep_seconds.flatten().is_some_and(|it| it > 0);
         match removes && self.recordings.recorder().bucket().is_some() {
             true => Err(Error::Refused(
@@ -255,7 +270,7 @@ impl Running {
         }
     }
 
-    async fn set_recording(&self, name: &ChannelName, settings: &Settings) -> Result<(), Error> {
+    async fn set_recording(&self, name: &ChannelName, settings: &Changes) -> Result<(), Error> {
         match settings.record {
             Some(record) => self.record(&name.stream(), record).await.map(drop),
             None => Ok(()),
@@ -263,7 +278,7 @@ impl Running {
     }
 
     /// A channel has one camera, one ladder and one fallback, so such a rule replaces the others of its kind.
-    async fn set_rule(&self, name: &ChannelName, rule: Definition) -> Result<Value, Error> {
+    async fn set_rule(&self, name: &ChannelName, rule: Definition) -> Result<AddedRule, Error> {
         let kind = rule.kind;
         let added = decided(CHANGE_TIMEOUT, self.jobs.add(rule)).await?;
         for other in self.own_rules(name, kind) {
@@ -271,7 +286,7 @@ impl Running {
                 self.remove_rule(&other).await?;
             }
         }
-        Ok(json!({ "name": added }))
+        Ok(AddedRule { name: added })
     }
 
     async fn remove_some(

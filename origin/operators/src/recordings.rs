@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use api::Error;
 use api::recordings::{incomplete, nothing};
+use api::response::{Recording, RecordingState};
 use api::sessions::Reports;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::recordings_client::RecordingsClient;
@@ -17,7 +18,6 @@ use futures_util::TryStreamExt as _;
 use model::StreamKey;
 use node::task::boxed;
 use problems::Code;
-use serde_json::{Value, json};
 use tonic::Request;
 
 use super::running::{CHANGE_TIMEOUT, Running, decided};
@@ -82,24 +82,33 @@ impl Running {
     }
 
     /// A recording with its sessions. The catalog has only the newest ones, so they are made of the segments.
-    pub(super) async fn recording(&self, key: &StreamKey) -> Result<Value, Error> {
+    pub(super) async fn recording(&self, key: &StreamKey) -> Result<Recording, Error> {
         let (lists, silent) = self.lists(key, 0).await?;
         let is_recorded = lists.iter().any(|list| list.recording);
         let timeline = api::recordings::join(&lists);
         let grouping = Reports::of(&lists).grouping;
-        let mut shown = api::recordings::sessions(key.path(), &timeline, &grouping, is_recorded)
-            .ok_or_else(|| match silent.first() {
-                Some(origin) => {
-                    Error::Unavailable(format!("{origin} does not answer, and may have it"))
-                }
-                None => nothing(),
-            })?;
-        shown["silent"] = silent.into();
-        Ok(shown)
+        let (summary, sessions) =
+            api::recordings::sessions(key.path(), &timeline, &grouping, is_recorded).ok_or_else(
+                || match silent.first() {
+                    Some(origin) => {
+                        Error::Unavailable(format!("{origin} does not answer, and may have it"))
+                    }
+                    None => nothing(),
+                },
+            )?;
+        Ok(Recording {
+            summary,
+            sessions,
+            silent,
+        })
     }
 
     /// Records a stream from now on, or no longer. The answer says whether it is published, and recorded now.
-    pub(super) async fn record(&self, key: &StreamKey, record: bool) -> Result<Value, Error> {
+    pub(super) async fn record(
+        &self,
+        key: &StreamKey,
+        record: bool,
+    ) -> Result<RecordingState, Error> {
         if key.path().ends_with('*') {
             return Err(Error::Refused(
                 "a command names one stream; for a pattern, use record.streams".to_owned(),
@@ -137,10 +146,10 @@ impl Running {
             )));
         }
         let (lists, _) = self.lists(key, u64::MAX).await?;
-        Ok(json!({
-            "live": lists.iter().any(|list| list.published),
-            "recording": lists.iter().any(|list| list.recording),
-        }))
+        Ok(RecordingState {
+            live: lists.iter().any(|list| list.published),
+            recording: lists.iter().any(|list| list.recording),
+        })
     }
 
     /// The cause of a problem that keeps a live stream from being recorded.

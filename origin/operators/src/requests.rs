@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use api::live::Live;
+use api::response::{AddedRule, Deleted, Done, Imported, Kicked, Nodes, StoredSegment};
 use api::{Error, Request, Whom};
 use bytes::Bytes;
 use fabric::v1::cluster_client::ClusterClient;
@@ -10,9 +11,8 @@ use fabric::v1::session_question::Wanted;
 use fabric::v1::{SessionPage, StatusRequest};
 use node::admin::{ApiReply, VERSION};
 use node::task::{Boxed, boxed};
-use serde_json::{Value, json};
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, reply};
 
 impl Running {
     /// `body` is that of the request.
@@ -21,26 +21,29 @@ impl Running {
         request: Request,
         body: Bytes,
     ) -> Boxed<'_, Result<ApiReply, Error>> {
-        let done = |()| json!({});
+        let done = |()| reply(Done {});
         boxed(async move {
-            let answer = match request {
-                Request::Document => Ok(serde_json::from_str(api::OPENAPI).unwrap_or_default()),
+            match request {
+                Request::Document => {
+                    let document = serde_json::from_str(api::OPENAPI).unwrap_or_default();
+                    Ok(ApiReply::new(200, &document))
+                }
                 Request::Overview { names } => {
-                    let mut overview = self.live(&|live| Ok(live.overview(names))).await?;
-                    let status = self.raft.status(false).await?;
-                    api::cluster::add_origins(&mut overview, &status);
-                    overview["at_ms"] = node::clock::now_ms().into();
-                    Ok(overview)
+                    let show = |live: &Live<'_>| Ok(live.overview(names, node::clock::now_ms()));
+                    let mut overview = self.live(&show).await?;
+                    api::cluster::add_origins(&mut overview, &self.raft.status(false).await?);
+                    Ok(reply(overview))
                 }
                 Request::Problems(stream, page) => {
-                    Ok(self.known().await.list(stream.as_ref(), &page))
+                    Ok(reply(self.known().await.list(stream.as_ref(), &page)))
                 }
-                Request::EventLog(wanted) => Ok(self
-                    .problems
-                    .with(|node, _| api::events::list(node, wanted))),
-                Request::Nodes => self.nodes().await,
-                Request::Streams(page) => self.live(&|live| Ok(live.streams(&page))).await,
-                Request::Stream(key) => self.live(&|live| live.stream(&key)).await,
+                Request::EventLog(wanted) => {
+                    let events = (self.problems).with(|node, _| api::events::list(node, wanted));
+                    Ok(reply(events))
+                }
+                Request::Nodes => self.nodes().await.map(reply),
+                Request::Streams(page) => self.live(&|live| Ok(reply(live.streams(&page)))).await,
+                Request::Stream(key) => self.live(&|live| live.stream(&key).map(reply)).await,
                 Request::Clients {
                     stream,
                     after,
@@ -53,82 +56,92 @@ impl Running {
                         limit: u32::try_from(limit + 1).unwrap_or(u32::MAX),
                         stream: stream.map(|key| key.path()).unwrap_or_default(),
                     };
-                    Ok(api::live::clients(
-                        &self.edges(Wanted::Page(page)).await,
-                        limit,
-                    ))
+                    let edges = self.edges(Wanted::Page(page)).await;
+                    Ok(reply(api::live::clients(&edges, limit)))
                 }
                 Request::Kick(Whom::Client(id), seconds) => {
-                    self.kick_client(id, seconds).await.map(done)
+                    self.kick_client(id, seconds).await?;
+                    Ok(reply(Kicked { closed: None }))
                 }
                 Request::Kick(Whom::Named(whom), seconds) => {
                     self.ban(whom, seconds, false).await?;
-                    Ok(json!({"closed": 0}))
+                    Ok(reply(Kicked { closed: Some(0) }))
                 }
-                Request::Bans => Ok(self.bans().await),
+                Request::Bans => Ok(reply(self.bans().await)),
                 Request::LiftBan(whom) => self.lift_ban(whom).await.map(done),
-                Request::Channels(page) => boxed(self.channels(page)).await,
-                Request::Channel(name, request) => {
-                    return boxed(self.channel(name, request, body)).await;
-                }
-                Request::Presets => Ok(api::channels::presets()),
-                Request::Keys => Ok(self.keys().await),
-                Request::ChangeKey(change) => self.change_key(change).await,
+                Request::Channels(page) => boxed(self.channels(page)).await.map(reply),
+                Request::Channel(name, request) => boxed(self.channel(name, request, body)).await,
+                Request::Presets => Ok(reply(api::channels::presets())),
+                Request::Keys => Ok(reply(self.keys().await)),
+                Request::ChangeKey(change) => Ok(self
+                    .change_key(change)
+                    .await?
+                    .map_or_else(|| done(()), reply)),
                 Request::Recordings { page, scan } => {
-                    Ok(api::recordings::list(&self.summaries(scan).await?, &page))
+                    let all = self.summaries(scan).await?;
+                    Ok(reply(api::recordings::list(&all, &page)))
                 }
-                Request::Recording(key) => self.recording(&key).await,
-                Request::Record(key, record) => self.record(&key, record).await,
+                Request::Recording(key) => self.recording(&key).await.map(reply),
+                Request::Record(key, record) => self.record(&key, record).await.map(reply),
                 Request::DeleteRecording(key) => {
-                    Ok(json!({"segments": self.delete_recording(&key).await?}))
+                    let segments = self.delete_recording(&key).await?;
+                    Ok(reply(Deleted { segments }))
                 }
                 Request::Session(key, request) => self.session(&key, request).await,
-                Request::Segments(key) => self.segments(&key).await,
-                Request::Segment(key, piece) => {
-                    return self.read(&key, piece).await.map(ApiReply::segment);
-                }
+                Request::Segments(key) => self.segments(&key).await.map(reply),
+                Request::Segment(key, piece) => self.read(&key, piece).await.map(ApiReply::segment),
                 Request::StoreSegment(key, piece, position) => {
-                    Ok(json!({"copies": self.store(&key, piece, body, position).await?}))
+                    let copies = self.store(&key, piece, body, position).await?;
+                    Ok(reply(StoredSegment { copies }))
                 }
-                Request::Apps => Ok(self.applications().await),
-                Request::AppLog(after) => self.app_log(&after).await,
-                Request::ReloadApp(app) => self.reload(app).await,
-                Request::Deploy { app, files } => self.deploy(&app, files).await,
-                Request::Import(import) => self.import(*import).await,
+                Request::Apps => Ok(reply(self.applications().await)),
+                Request::AppLog(after) => self.app_log(&after).await.map(reply),
+                Request::ReloadApp(app) => self.reload(app).await.map(reply),
+                Request::Deploy { app, files } => self.deploy(&app, files).await.map(reply),
+                Request::Import(import) => {
+                    let changed = self.import(*import).await?;
+                    Ok(reply(Imported { changed }))
+                }
                 Request::Jobs => {
                     self.catch_up().await;
-                    Ok(self.jobs.list(&self.known().await).await)
+                    Ok(reply(self.jobs.list(&self.known().await).await))
                 }
                 Request::AddRule(rule) => {
                     if let Some(refusal) = self.ask_to_confirm(&rule) {
                         return Ok(refusal);
                     }
                     let name = decided(CHANGE_TIMEOUT, self.jobs.add(*rule)).await?;
-                    Ok(json!({ "name": name }))
+                    Ok(reply(AddedRule { name }))
                 }
                 Request::RemoveRule(name) => self.remove_rule(&name).await.map(done),
                 Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
                     .await
                     .map(done),
-                Request::Backup(request) => return boxed(self.backup(request)).await,
-                Request::Audience(request) => return boxed(self.audience(request)).await,
+                Request::Backup(request) => boxed(self.backup(request)).await,
+                Request::Audience(request) => boxed(self.audience(request)).await,
                 Request::Objects(page) => {
-                    self.objects(Box::new(move |it| Ok(api::state::objects(it, &page))))
-                        .await
+                    self.objects(Box::new(move |it| {
+                        Ok(reply(api::state::objects(it, &page)))
+                    }))
+                    .await
                 }
                 Request::Object(name, page) => {
-                    self.objects(Box::new(move |it| api::state::object(it, &name, &page)))
-                        .await
+                    self.objects(Box::new(move |it| {
+                        api::state::object(it, &name, &page).map(reply)
+                    }))
+                    .await
                 }
-            };
-            Ok(ApiReply::new(200, &answer?))
+            }
         })
     }
 
     /// The refusal of a rule whose host the operator has yet to confirm.
     pub(super) fn ask_to_confirm(&self, rule: &jobs::Definition) -> Option<ApiReply> {
         let host = self.jobs.host_to_confirm(rule)?;
-        Some(ApiReply::new(409, &api::jobs::unconfirmed(&host)))
+        Some(ApiReply::new(
+            409,
+            &serde_json::json!(api::jobs::unconfirmed(&host)),
+        ))
     }
 
     /// Returns when the rule's jobs have ended.
@@ -137,10 +150,10 @@ impl Running {
         api::live::check_confirmed(&self.jobs.until_ended(name).await)
     }
 
-    pub(super) async fn live(
+    pub(super) async fn live<T>(
         &self,
-        show: &(dyn Fn(&Live<'_>) -> Result<Value, Error> + Sync),
-    ) -> Result<Value, Error> {
+        show: &(dyn Fn(&Live<'_>) -> Result<T, Error> + Sync),
+    ) -> Result<T, Error> {
         let (published, edges) = tokio::join!(
             self.raft.streams(usize::MAX),
             self.edges(Wanted::Summary(true))
@@ -148,7 +161,7 @@ impl Running {
         show(&Live::new(&published?, &edges, &self.known().await))
     }
 
-    pub(super) async fn nodes(&self) -> Result<Value, Error> {
+    pub(super) async fn nodes(&self) -> Result<Nodes, Error> {
         let others = self.others(REPORT_TIMEOUT, |origin| {
             boxed(async move {
                 ClusterClient::new(origin)
@@ -168,7 +181,7 @@ impl Running {
     }
 
     /// There may be millions of objects, so they are read on another thread.
-    async fn objects(&self, show: ShowObjects) -> Result<Value, Error> {
+    async fn objects(&self, show: ShowObjects) -> Result<ApiReply, Error> {
         self.catch_up().await;
         let state = self.raft.state().await?;
         let shown = node::task::spawn_blocking(move || show(state.ledger())).await;
@@ -176,4 +189,4 @@ impl Running {
     }
 }
 
-type ShowObjects = Box<dyn FnOnce(&ledger::Snapshot) -> Result<Value, Error> + Send>;
+type ShowObjects = Box<dyn FnOnce(&ledger::Snapshot) -> Result<ApiReply, Error> + Send>;

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use api::Error;
 use api::recordings::{ImportPosition, check_segment, incomplete};
+use api::response::Segments;
 use bytes::{Bytes, BytesMut};
 use fabric::pieces;
 use fabric::v1::piece_query::Purpose;
@@ -16,7 +17,6 @@ use model::StreamKey;
 use node::origins::ask_any;
 use recording::Piece;
 use recording::limits::FILE_BYTES_MAX;
-use serde_json::Value;
 use tonic::{Code, Request, Status};
 
 use super::running::Running;
@@ -27,7 +27,7 @@ const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
 const _: () = assert!(node::admin::SEGMENT_MAX as u64 == FILE_BYTES_MAX);
 
 impl Running {
-    pub(super) async fn segments(&self, key: &StreamKey) -> Result<Value, Error> {
+    pub(super) async fn segments(&self, key: &StreamKey) -> Result<Segments, Error> {
         let (lists, silent) = self.lists(key, 0).await?;
         let timeline = api::recordings::join(&lists);
         let has_failed = lists

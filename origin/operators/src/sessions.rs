@@ -4,20 +4,21 @@ use std::time::Duration;
 
 use api::Error;
 use api::recordings::{incomplete, nothing};
+use api::response::{self, Deleted, SessionSegments, StoppedSession, Ticket};
 use api::sessions::{Reports, SessionRequest, show, show_ticket};
 use fabric::v1::RecordingQuery;
 use fabric::v1::recordings_client::RecordingsClient;
 use model::{LogIndex, StreamKey};
+use node::admin::ApiReply;
 use node::task::boxed;
 use recording::sessions::{
     CACHED_FOR, Grouping, Inventory, NoSession, Selector, Session, Tickets, Title,
 };
 use recording::{Piece, Timeline, packed};
-use serde_json::{Value, json};
 use tokio::time::Instant;
 use tracing::info;
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, reply};
 use origin_raft::not_enabled;
 use origin_recorder::catalog::{self, Row};
 
@@ -66,32 +67,39 @@ impl Running {
         &self,
         key: &StreamKey,
         request: SessionRequest,
-    ) -> Result<Value, Error> {
+    ) -> Result<ApiReply, Error> {
         match request {
-            SessionRequest::Get(selector) => self.session_segments(key, selector).await,
+            SessionRequest::Get(selector) => self.session_segments(key, selector).await.map(reply),
             SessionRequest::Change {
                 selector,
                 title,
                 is_hidden,
-            } => boxed(self.relabel(key, selector, title, is_hidden)).await,
-            SessionRequest::Delete(selector) => boxed(self.delete_session(key, selector)).await,
-            SessionRequest::Stop => boxed(self.stop_session(key)).await,
-            SessionRequest::Ticket => boxed(self.issue_ticket(key)).await,
+            } => boxed(self.relabel(key, selector, title, is_hidden))
+                .await
+                .map(reply),
+            SessionRequest::Delete(selector) => {
+                boxed(self.delete_session(key, selector)).await.map(reply)
+            }
+            SessionRequest::Stop => boxed(self.stop_session(key)).await.map(reply),
+            SessionRequest::Ticket => boxed(self.issue_ticket(key)).await.map(reply),
         }
     }
 
-    async fn session_segments(&self, key: &StreamKey, selector: Selector) -> Result<Value, Error> {
+    async fn session_segments(
+        &self,
+        key: &StreamKey,
+        selector: Selector,
+    ) -> Result<SessionSegments, Error> {
         let listed = self.listed(key, 0).await?;
         if listed.is_short {
             return Err(incomplete());
         }
         let session = listed.select(selector)?;
         let is_recorded = listed.is_recorded && session.is_last;
-        let mut segments = api::recordings::segments(&session.timeline(), is_recorded)?;
-        let mut shown = show(&session);
-        shown["segments"] = segments["segments"].take();
-        shown["recording"] = is_recorded.into();
-        Ok(shown)
+        Ok(SessionSegments {
+            segments: api::recordings::segments(&session.timeline(), is_recorded)?,
+            session: show(&session),
+        })
     }
 
     async fn relabel(
@@ -100,7 +108,7 @@ impl Running {
         selector: Selector,
         title: Option<Title>,
         is_hidden: Option<bool>,
-    ) -> Result<Value, Error> {
+    ) -> Result<response::Session, Error> {
         let newest = self.current_row(key).await?.catalog.last;
         let listed = self.listed(key, 0).await?;
         listed.check_changeable()?;
@@ -133,7 +141,7 @@ impl Running {
         Ok(show(&now.select(&listed.timeline, selector)?))
     }
 
-    async fn delete_session(&self, key: &StreamKey, selector: Selector) -> Result<Value, Error> {
+    async fn delete_session(&self, key: &StreamKey, selector: Selector) -> Result<Deleted, Error> {
         let listed = self.listed(key, u64::MAX).await?;
         listed.check_changeable()?;
         let recorder = self.recordings.recorder();
@@ -142,11 +150,13 @@ impl Running {
             .delete_session(recorder.sessions(), key, selector, listed.is_recorded)
             .await?;
         self.until_edges_know(key, version).await;
-        Ok(json!({ "segments": segments }))
+        Ok(Deleted {
+            segments: segments as u64,
+        })
     }
 
     /// Returns when the last segment is written.
-    async fn stop_session(&self, key: &StreamKey) -> Result<Value, Error> {
+    async fn stop_session(&self, key: &StreamKey) -> Result<StoppedSession, Error> {
         let sessions = self.recordings.recorder().sessions();
         let row = self.current_row(key).await?;
         let not_recorded = || Error::Refused(format!("{} is not being recorded", key.path()));
@@ -170,11 +180,11 @@ impl Running {
             }
             tokio::time::sleep(FOLLOW_AGAIN).await;
         }
-        Ok(json!({ "id": epoch.0 }))
+        Ok(StoppedSession { id: epoch.0 })
     }
 
     /// The log gets only the ticket's hash.
-    async fn issue_ticket(&self, key: &StreamKey) -> Result<Value, Error> {
+    async fn issue_ticket(&self, key: &StreamKey) -> Result<Ticket, Error> {
         let row = self.current_row(key).await?;
         if row.catalog.recording.summary().is_none()
             && self.listed(key, 0).await?.timeline.entries().is_empty()

@@ -78,12 +78,14 @@ impl Service {
         AccessServer::new(self).max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
 
-    /// The keys that operators have named, as JSON. Channels list their own.
-    pub fn list(&self) -> String {
+    /// The keys that operators have named. Channels list their own.
+    pub fn list(&self) -> api::response::Keys {
         let access = self.raft.access().borrow().clone();
         let named = access.keys().filter(|(name, _)| Role::of(name).is_none());
-        let keys: Vec<AccessKey> = named.map(|(name, key)| wire(name, key)).collect();
-        fabric::access::list(keys.iter())
+        let keys = named.map(|(name, key)| api::keys::show(&wire(name, key)));
+        api::response::Keys {
+            keys: keys.collect(),
+        }
     }
 
     /// Whether a ban is about somebody: a stream must be published, and a key must have been issued.

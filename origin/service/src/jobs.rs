@@ -200,7 +200,7 @@ impl Service {
     }
 
     /// For the admin API.
-    pub async fn list(&self, known: &Known) -> serde_json::Value {
+    pub async fn list(&self, known: &Known) -> api::response::Rules {
         self.load();
         drop(self.schedule(None).await);
         api::jobs::list(&self.state().scheduler, known)

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use messages::v1::{AppsQuery, AppsReport};
-use serde_json::{Value, json};
 
 use crate::Error;
+use crate::response::{
+    Application, ApplicationFailure, Applications, Deployment, Instance, Log, LogLine, Reloaded,
+};
 
 /// Asks an origin for its report. Which lines are known depends on its name, which only the report has.
 #[must_use]
@@ -29,75 +31,63 @@ pub fn without_known(mut report: AppsReport, known: &BTreeMap<String, u64>) -> A
     report
 }
 
-/// The answer to a deployment, and whether all reports have its version. `silent` are the origins without a report.
+/// The answer to a deployment. `silent` are the origins without a report.
 #[must_use]
-pub fn deployed(
-    reports: &[AppsReport],
-    silent: &[String],
-    app: &str,
-    version: &str,
-) -> (Value, bool) {
+pub fn deployed(reports: &[AppsReport], silent: &[String], app: &str, version: &str) -> Deployment {
     let (mut have, mut lack) = (Vec::new(), Vec::new());
     for report in reports {
         let known = report.apps.iter().find(|it| it.name == app);
         match known.map_or("", |it| &it.version) == version {
-            true => have.push(&report.origin),
-            false => lack.push(&report.origin),
+            true => have.push(report.origin.clone()),
+            false => lack.push(report.origin.clone()),
         }
     }
     have.sort();
     lack.sort();
-    let answer = json!({ "version": version, "origins": have, "without": lack });
-    (with_silent(answer, silent), lack.is_empty())
+    Deployment {
+        version: version.to_owned(),
+        origins: have,
+        without: lack,
+        silent: silent.to_vec(),
+    }
 }
 
 /// The applications of these origins, and their instances. `silent` are the origins without a report.
 #[must_use]
-pub fn list(reports: &[AppsReport], silent: &[String]) -> Value {
-    let mut apps: BTreeMap<&str, (Vec<Value>, Option<Value>)> = BTreeMap::new();
-    let mut versions: BTreeMap<&str, &str> = BTreeMap::new();
+pub fn list(reports: &[AppsReport], silent: &[String]) -> Applications {
+    let mut apps: BTreeMap<&str, Application> = BTreeMap::new();
     for report in reports {
         for app in &report.apps {
-            let (instances, failure) = apps.entry(&app.name).or_default();
+            let shown = apps.entry(&app.name).or_default();
+            shown.name.clone_from(&app.name);
             if !app.version.is_empty() {
-                versions.insert(&app.name, &app.version);
+                shown.version = Some(app.version.clone());
             }
             if !app.failure.is_empty() {
-                *failure = Some(json!({ "origin": report.origin, "error": app.failure }));
+                shown.failure = Some(ApplicationFailure {
+                    origin: report.origin.clone(),
+                    error: app.failure.clone(),
+                });
             }
-            instances.extend(app.instances.iter().map(|instance| {
-                json!({
-                    "name": instance.name,
-                    "origin": report.origin,
-                    "clients": instance.clients,
-                })
-            }));
+            let instances = app.instances.iter().map(|instance| Instance {
+                name: instance.name.clone(),
+                origin: report.origin.clone(),
+                clients: instance.clients,
+            });
+            shown.instances.extend(instances);
         }
     }
-    let apps = apps.into_iter().map(|(name, (instances, failure))| {
-        json!({
-            "name": name,
-            "version": versions.get(name),
-            "instances": instances,
-            "failure": failure,
-        })
-    });
-    with_silent(json!({ "applications": apps.collect::<Vec<_>>() }), silent)
-}
-
-/// The field is left out if all origins have answered, so that a healthy cluster responds as earlier releases do.
-fn with_silent(mut answer: Value, silent: &[String]) -> Value {
-    if !silent.is_empty() {
-        answer["silent"] = json!(silent);
+    Applications {
+        applications: apps.into_values().collect(),
+        silent: silent.to_vec(),
     }
-    answer
 }
 
 /// The answer to a reload, from the number of instances that each origin has restarted.
 ///
 /// # Errors
 /// An origin refuses the new files or does not answer, or no origin has the application.
-pub fn reloaded(app: &str, answers: Vec<(String, Result<u32, Error>)>) -> Result<Value, Error> {
+pub fn reloaded(app: &str, answers: Vec<(String, Result<u32, Error>)>) -> Result<Reloaded, Error> {
     let (mut instances, mut failures) = (None, Vec::new());
     for (origin, answer) in answers {
         match answer {
@@ -116,36 +106,36 @@ pub fn reloaded(app: &str, answers: Vec<(String, Result<u32, Error>)>) -> Result
         )));
     }
     let unknown = || Error::NotFound(format!("there is no application {app}"));
-    Ok(json!({ "instances": instances.ok_or_else(unknown)? }))
+    let instances = instances.ok_or_else(unknown)?;
+    Ok(Reloaded { instances })
 }
 
 /// The lines of all origins in order, and what to ask with next. A `silent` origin keeps its `known` position, so its
 /// lines are neither lost nor repeated when it answers again.
 #[must_use]
-pub fn log(reports: &[AppsReport], silent: &[String], known: &BTreeMap<String, u64>) -> Value {
-    let mut lines: Vec<(u64, Value)> = Vec::new();
+pub fn log(reports: &[AppsReport], silent: &[String], known: &BTreeMap<String, u64>) -> Log {
+    let mut lines = Vec::new();
     for report in reports {
-        lines.extend(report.lines.iter().map(|line| {
-            let shown = json!({
-                "at_ms": line.at_ms,
-                "origin": report.origin,
-                "instance": line.instance,
-                "text": line.text,
-                "failure": line.failure,
-            });
-            (line.at_ms, shown)
+        lines.extend(report.lines.iter().map(|line| LogLine {
+            at_ms: line.at_ms,
+            origin: report.origin.clone(),
+            instance: line.instance.clone(),
+            text: line.text.clone(),
+            failure: line.failure,
         }));
     }
-    lines.sort_by_key(|(at, _)| *at);
-    let lines: Vec<Value> = lines.into_iter().map(|(_, line)| line).collect();
+    lines.sort_by_key(|line| line.at_ms);
     let places = reports
         .iter()
         .map(|report| format!("{}:{}", report.origin, report.last));
     let kept = silent
         .iter()
         .map(|origin| format!("{origin}:{}", known.get(origin).unwrap_or(&0)));
-    let next = places.chain(kept).collect::<Vec<_>>().join(",");
-    with_silent(json!({ "lines": lines, "next": next }), silent)
+    Log {
+        lines,
+        next: places.chain(kept).collect::<Vec<_>>().join(","),
+        silent: silent.to_vec(),
+    }
 }
 
 /// Reads what [`log`] has returned as `next`: the last known line of each origin.
@@ -180,7 +170,7 @@ mod tests {
         };
         let silent = ["b", "c"].map(str::to_owned);
         let answer = log(&[report], &silent, &places("a:7,b:4,removed:2").unwrap());
-        assert_eq!(answer["next"], "a:9,b:4,c:0");
-        assert_eq!(answer["silent"], json!(silent));
+        assert_eq!(answer.next, "a:9,b:4,c:0");
+        assert_eq!(answer.silent, silent);
     }
 }

@@ -2,11 +2,16 @@
 
 mod csv;
 
+use std::collections::BTreeMap;
+
 use ::audience::{Broadcast, Dimension, History, Share, Summary};
 use ledger::tables::Tables;
 use model::StreamKey;
-use serde_json::{Map, Value, json};
 
+use crate::response::{
+    self, AudienceShare, AudienceShares, BroadcastSample, BroadcastSamples, Broadcasts,
+    HistorySample,
+};
 use crate::{Error, Page};
 
 /// A request below `/audience`, or for `/history`.
@@ -33,10 +38,14 @@ pub enum AudienceRequest {
 }
 
 /// The body of a response.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Shown {
-    /// The usual form.
-    Json(Value),
+    /// A page of broadcasts.
+    List(Broadcasts),
+    /// One broadcast.
+    Broadcast(BroadcastSamples),
+    /// The totals of the cluster.
+    History(response::History),
     /// A table for spreadsheets.
     Csv(String),
 }
@@ -51,7 +60,8 @@ impl AudienceRequest {
                 match page {
                     Some(page) => {
                         let named = all.map(|it| (position(&it), it));
-                        Shown::Json(page.of("broadcasts", named, |_, it| show(it)))
+                        let (broadcasts, paging) = page.of(named, |_, it| show(it));
+                        Shown::List(Broadcasts { broadcasts, paging })
                     }
                     None => {
                         let mut all: Vec<_> = all.collect();
@@ -64,10 +74,10 @@ impl AudienceRequest {
                 let broadcast = find(tables, stream, *id)?;
                 match is_csv {
                     true => Shown::Csv(csv::samples(&broadcast)),
-                    false => Shown::Json(show_samples(&broadcast)),
+                    false => Shown::Broadcast(show_samples(&broadcast)),
                 }
             }
-            Self::History(seconds) => Shown::Json(show_history(tables, *seconds, now_ms)),
+            Self::History(seconds) => Shown::History(show_history(tables, *seconds, now_ms)),
         })
     }
 }
@@ -108,61 +118,72 @@ fn hours(ms: u64) -> f64 {
     rounded(ms as f64 / 3_600_000.0, 4)
 }
 
-/// An object with a value for each share of one dimension. `show` gets the share's index.
-fn by(summary: &Summary, dimension: Dimension, show: impl Fn(usize, &Share) -> Value) -> Value {
+/// A value for each share of one dimension. `show` gets the share's index.
+fn by<T>(
+    summary: &Summary,
+    dimension: Dimension,
+    show: impl Fn(usize, &Share) -> T,
+) -> BTreeMap<String, T> {
     let shares = summary.shares.iter().enumerate();
     let shares = shares.filter(|(_, it)| it.dimension == dimension);
     let fields = shares.map(|(index, it)| (it.name.clone(), show(index, it)));
-    fields.collect::<Map<_, _>>().into()
+    fields.collect()
 }
 
-fn show(summary: &Summary) -> Value {
-    let totals = |_, it: &Share| json!({"peak": it.peak, "hours_watched": hours(it.watched_ms)});
-    json!({
-        "id": summary.began,
-        "stream": summary.stream,
-        "began": summary.began,
-        "ended": (!summary.is_live).then_some(summary.seen_ms / 1_000),
-        "live": summary.is_live,
-        "seconds": summary.seconds(),
-        "peak": summary.peak,
-        "peak_at": (summary.peak > 0).then_some(summary.peak_at),
-        "average": rounded(summary.average(), 2),
-        "hours_watched": hours(summary.watched_ms),
-        "by_protocol": by(summary, Dimension::Protocol, totals),
-        "by_quality": by(summary, Dimension::Quality, totals),
-    })
+fn show(summary: &Summary) -> response::Broadcast {
+    let totals = |_, it: &Share| AudienceShare {
+        peak: it.peak,
+        hours_watched: hours(it.watched_ms),
+    };
+    response::Broadcast {
+        id: summary.began,
+        stream: summary.stream.clone(),
+        began: summary.began,
+        ended: (!summary.is_live).then_some(summary.seen_ms / 1_000),
+        live: summary.is_live,
+        seconds: summary.seconds(),
+        peak: summary.peak,
+        peak_at: (summary.peak > 0).then_some(summary.peak_at),
+        average: rounded(summary.average(), 2),
+        hours_watched: hours(summary.watched_ms),
+        by_protocol: AudienceShares(by(summary, Dimension::Protocol, totals)),
+        by_quality: AudienceShares(by(summary, Dimension::Quality, totals)),
+    }
 }
 
-fn show_samples(broadcast: &Broadcast) -> Value {
+fn show_samples(broadcast: &Broadcast) -> BroadcastSamples {
     let summary = &broadcast.summary;
     let samples = broadcast.samples().map(|sample| {
-        let viewers = |index: usize, _: &Share| json!(rounded(sample.shares[index], 2));
-        json!({
-            "at": sample.at,
-            "viewers": rounded(sample.viewers, 2),
-            "peak": sample.peak,
-            "by_protocol": by(summary, Dimension::Protocol, viewers),
-            "by_quality": by(summary, Dimension::Quality, viewers),
-        })
+        let viewers = |index: usize, _: &Share| rounded(sample.shares[index], 2);
+        BroadcastSample {
+            at: sample.at,
+            viewers: rounded(sample.viewers, 2),
+            peak: sample.peak,
+            by_protocol: by(summary, Dimension::Protocol, viewers),
+            by_quality: by(summary, Dimension::Quality, viewers),
+        }
     });
-    let mut shown = show(summary);
-    shown["step"] = broadcast.step().into();
-    shown["samples"] = samples.collect();
-    shown
+    BroadcastSamples {
+        broadcast: show(summary),
+        step: broadcast.step(),
+        samples: samples.collect(),
+    }
 }
 
-fn show_history(tables: &Tables, seconds: u64, now_ms: u64) -> Value {
+fn show_history(tables: &Tables, seconds: u64, now_ms: u64) -> response::History {
     let window = History::of(tables).window(seconds, now_ms);
-    let samples = window.samples.iter().map(|it| {
-        json!({
-            "at": it.at,
-            "viewers": rounded(it.viewers, 2),
-            "peak": it.peak,
-            "streams": rounded(it.streams, 2),
-            "bitrate_in": it.bitrate_in.round(),
-            "bitrate_out": it.bitrate_out.round(),
-        })
+    let samples = window.samples.iter().map(|it| HistorySample {
+        at: it.at,
+        viewers: rounded(it.viewers, 2),
+        peak: it.peak,
+        streams: rounded(it.streams, 2),
+        bitrate_in: it.bitrate_in.round(),
+        bitrate_out: it.bitrate_out.round(),
     });
-    json!({"from": window.from, "to": window.to, "step": window.step, "samples": samples.collect::<Vec<_>>()})
+    response::History {
+        from: window.from,
+        to: window.to,
+        step: window.step,
+        samples: samples.collect(),
+    }
 }

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use messages::v1::RecordingList;
 use model::StreamKey;
 use recording::{Piece, packed};
-use serde_json::{Value, json};
 
-use crate::{Page, recordings, some};
+use crate::response::{ApplicationFile, ApplicationFiles, StoredSegments, StoredStreams};
+use crate::{Page, owned, recordings};
 
 /// A file that an application has written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,17 +18,20 @@ pub struct File {
 
 /// A page of streams. `silent` has the origins that did not name theirs.
 #[must_use]
-pub fn streams(all: &BTreeSet<StreamKey>, silent: &[String], page: &Page) -> Value {
+pub fn streams(all: &BTreeSet<StreamKey>, silent: &[String], page: &Page) -> StoredStreams {
     let named = all.iter().map(|key| (key.path(), ()));
-    let mut shown = page.of("streams", named, |name, ()| name.into());
-    shown["silent"] = silent.into();
-    shown
+    let (streams, paging) = page.of(named, |name, ()| name.to_owned());
+    StoredStreams {
+        streams,
+        silent: silent.to_vec(),
+        paging,
+    }
 }
 
 /// A page of the segments in the lists of the origins, except those that were deleted or replaced. Unlike an export, a backup
 /// also takes segments that are kept but not played.
 #[must_use]
-pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Value {
+pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> StoredSegments {
     let rows = lists.iter().filter_map(|list| list.catalog.as_ref());
     let catalog = rows.max_by_key(|row| (row.version, row.bound));
     let mut catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
@@ -49,18 +52,24 @@ pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Valu
         && recorded.is_some()
         && recordings::is_short(lists, &recordings::join(lists));
     let named = pieces.iter().map(|piece| (piece.to_string(), ()));
-    let mut shown = page.of("segments", named, |name, ()| name.into());
-    shown["live"] = lists.iter().any(|it| it.published).into();
-    shown["recording"] = lists.iter().any(|it| it.recording).into();
-    shown["open"] = lists.iter().find_map(|it| some(&it.newest)).into();
-    shown["complete"] = (!is_short).into();
-    shown["silent"] = silent.into();
-    shown
+    let (segments, paging) = page.of(named, |name, ()| name.to_owned());
+    StoredSegments {
+        segments,
+        live: lists.iter().any(|it| it.published),
+        recording: lists.iter().any(|it| it.recording),
+        open: lists.iter().find_map(|it| owned(&it.newest)),
+        complete: !is_short,
+        silent: silent.to_vec(),
+        paging,
+    }
 }
 
 /// A page of files, which are named by their paths.
 #[must_use]
-pub fn files(all: Vec<(String, File)>, page: &Page) -> Value {
-    let show = |path: &str, file: &File| json!({"path": path, "changed_ms": file.changed_ms});
-    page.of("files", all.into_iter(), show)
+pub fn files(all: Vec<(String, File)>, page: &Page) -> ApplicationFiles {
+    let (files, paging) = page.of(all.into_iter(), |path, file| ApplicationFile {
+        path: path.to_owned(),
+        changed_ms: file.changed_ms,
+    });
+    ApplicationFiles { files, paging }
 }

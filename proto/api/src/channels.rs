@@ -12,11 +12,12 @@ use ledger::tables::{Schema, Tables};
 use model::StreamKey;
 use serde::{Deserialize, Serialize};
 
-pub use self::poster::{Chunk, ChunkKey, ImageKind, Poster};
+pub use self::poster::{Chunk, ChunkKey, Poster};
 pub(crate) use self::presets::Preset;
 pub use self::presets::presets;
 pub use self::rules::{Rules, name_rule};
 pub use self::view::{Card, Link, View, links, list, previews, stream_key};
+use crate::settings::Changes;
 
 /// Channels of a cluster. Each edge may keep the texts of all.
 pub const CHANNELS_MAX: usize = 1_000;
@@ -40,9 +41,9 @@ pub enum ChannelRequest {
     /// Its poster.
     Poster,
     /// Creates it.
-    Create(Settings),
+    Create(Changes),
     /// Changes some settings.
-    Change(Settings),
+    Change(Changes),
     /// Deletes it.
     Delete {
         /// Whether its recording goes, too.
@@ -76,27 +77,9 @@ pub enum ChannelRequest {
     RemoveRules(Kind),
 }
 
-/// The settings that a request changes. `None` leaves one as it is.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Settings {
-    /// See [`Texts::title`].
-    pub title: Option<String>,
-    /// See [`Texts::description`].
-    pub description: Option<String>,
-    /// See [`Texts::off_air_text`].
-    pub off_air_text: Option<String>,
-    /// See [`Row::is_low_latency`].
-    pub is_low_latency: Option<bool>,
-    /// Whether viewers need a link.
-    pub is_private: Option<bool>,
-    /// Whether broadcasts are recorded.
-    pub record: Option<bool>,
-    /// See [`Row::keep_seconds`].
-    pub keep_seconds: Option<Option<u64>>,
-}
-
 /// The operator's texts for viewers. They are not escaped, and may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Texts {
     /// One line.
@@ -138,11 +121,11 @@ impl ChannelRequest {
     }
 }
 
-impl Settings {
+impl Changes {
     /// Whether viewers are shown something else afterwards.
     #[must_use]
     pub const fn changes_card(&self) -> bool {
-        self.is_low_latency.is_some()
+        self.low_latency.is_some()
             || self.title.is_some()
             || self.description.is_some()
             || self.off_air_text.is_some()
@@ -157,8 +140,8 @@ impl Settings {
                 description: self.description.clone().unwrap_or(row.texts.description),
                 off_air_text: self.off_air_text.clone().unwrap_or(row.texts.off_air_text),
             },
-            keep_seconds: self.keep_seconds.unwrap_or(row.keep_seconds),
-            is_low_latency: self.is_low_latency.unwrap_or(row.is_low_latency),
+            keep_seconds: (self.keep_seconds).map_or(row.keep_seconds, |it| it.map(u64::from)),
+            is_low_latency: self.low_latency.unwrap_or(row.is_low_latency),
             ..row
         }
     }

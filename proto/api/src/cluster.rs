@@ -3,25 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use messages::v1::{ClusterStatus, Member};
-use serde_json::{Value, json};
 
 use crate::live::Edges;
-use crate::some;
+use crate::owned;
+use crate::response::{Edge, Nodes, Origin, Overview, RaftRole};
 
 /// Adds the origins to an overview.
-pub fn add_origins(overview: &mut Value, status: &ClusterStatus) {
+pub fn add_origins(overview: &mut Overview, status: &ClusterStatus) {
     let leader = status.members.iter().find(|it| it.node == status.leader);
-    overview["origins"] = status.members.len().into();
-    overview["leader"] = json!(leader.map(|it| &it.name));
+    overview.origins = status.members.len();
+    overview.leader = leader.map(|it| it.name.clone());
 }
 
-/// `leader`, `voter` or `learner`.
+/// The role of a member in the Raft cluster.
 #[must_use]
-pub const fn role(status: &ClusterStatus, member: &Member) -> &'static str {
+pub const fn role(status: &ClusterStatus, member: &Member) -> RaftRole {
     match (member.node == status.leader, member.voter) {
-        (true, _) => "leader",
-        (false, true) => "voter",
-        (false, false) => "learner",
+        (true, _) => RaftRole::Leader,
+        (false, true) => RaftRole::Voter,
+        (false, false) => RaftRole::Learner,
     }
 }
 
@@ -32,16 +32,14 @@ pub fn nodes(
     versions: &BTreeMap<String, String>,
     edges: &Edges,
     draining: &BTreeSet<String>,
-) -> Value {
-    let origin = |member: &Member| {
-        json!({
-            "name": member.name,
-            "address": some(&member.address),
-            "role": role(status, member),
-            "up": versions.contains_key(&member.name),
-            "draining": draining.contains(&member.name),
-            "version": versions.get(&member.name),
-        })
+) -> Nodes {
+    let origin = |member: &Member| Origin {
+        name: member.name.clone(),
+        address: owned(&member.address),
+        role: role(status, member).into(),
+        up: versions.contains_key(&member.name),
+        draining: draining.contains(&member.name),
+        version: versions.get(&member.name).cloned(),
     };
     let answered = edges.answers.iter().map(|(name, it)| (name, Some(it)));
     let mut all: Vec<_> = answered
@@ -51,20 +49,22 @@ pub fn nodes(
     let edges = all.into_iter().map(|(name, answer)| {
         let site = answer.and_then(|it| it.site.as_ref());
         let port = |port: u32| (port > 0).then_some(port);
-        json!({
-            "name": name,
-            "up": answer.is_some(),
-            "draining": draining.contains(name),
-            "version": site.map(|it| &it.version),
-            "publishers": answer.map(|it| it.sessions.len()),
-            "viewers": answer.map(crate::viewers::at_edge),
-            "rtmp_port": site.and_then(|it| port(it.rtmp_port)),
-            "rtmps_port": site.and_then(|it| port(it.rtmps_port)),
-            "srt_port": site.and_then(|it| port(it.srt_port)),
-            "public_url": site.and_then(|it| some(&it.public_url)),
-            "address": site.and_then(|it| some(&it.address)),
-        })
+        Edge {
+            name: name.clone(),
+            up: answer.is_some(),
+            draining: draining.contains(name),
+            version: site.map(|it| it.version.clone()),
+            publishers: answer.map(|it| it.sessions.len()),
+            viewers: answer.map(crate::viewers::at_edge),
+            rtmp_port: site.and_then(|it| port(it.rtmp_port)),
+            rtmps_port: site.and_then(|it| port(it.rtmps_port)),
+            srt_port: site.and_then(|it| port(it.srt_port)),
+            public_url: site.and_then(|it| owned(&it.public_url)),
+            address: site.and_then(|it| owned(&it.address)),
+        }
     });
-    let origins: Vec<_> = status.members.iter().map(origin).collect();
-    json!({"origins": origins, "edges": edges.collect::<Vec<_>>()})
+    Nodes {
+        origins: status.members.iter().map(origin).collect(),
+        edges: edges.collect(),
+    }
 }

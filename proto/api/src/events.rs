@@ -1,7 +1,9 @@
 //! The events of the cluster, for clients that poll.
 
 use ::problems::{Cursor, Node};
-use serde_json::{Value, json};
+use serde::Deserialize as _;
+
+use crate::response::{Event, EventLog};
 
 /// Which events a client asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -16,20 +18,21 @@ pub struct Wanted {
 
 /// The events after a position, each with the position after it.
 #[must_use]
-pub fn list(node: &Node, wanted: Wanted) -> Value {
+pub fn list(node: &Node, wanted: Wanted) -> EventLog {
     let mut cursor = wanted.after.unwrap_or_else(|| node.head().clone());
     let has_lost = wanted.resumes && node.drop_unknown(&mut cursor);
     let batch = node.events(&cursor, wanted.limit);
     cursor = batch.start;
     let events = batch.events.iter().map(|event| {
         cursor.pass(event);
-        let mut shown = event.show();
-        shown["cursor"] = cursor.to_string().into();
-        shown
+        Event {
+            cursor: Some(cursor.to_string()),
+            ..Event::deserialize(&event.show()).unwrap_or_default()
+        }
     });
-    json!({
-        "events": events.collect::<Vec<_>>(),
-        "next": batch.next.to_string(),
-        "missed": batch.has_gap || has_lost,
-    })
+    EventLog {
+        events: events.collect(),
+        next: batch.next.to_string(),
+        missed: batch.has_gap || has_lost,
+    }
 }

@@ -1,55 +1,57 @@
 //! Pushes, pulls and transcodes.
 
 use ::problems::{Problem, Severity};
-use jobs::wire::{Failure, State, Status};
+use jobs::wire::{Failure, Link, State, Status};
 use jobs::{Kind, Listed, Scheduler};
-use serde_json::{Value, json};
 
+use crate::owned;
 use crate::problems::Known;
-use crate::some;
+use crate::response::{ErrorBody, ErrorCode, Job, JobError, JobState, Rule, Rules, SrtLink};
 
 /// All rules, each with its jobs. Of a URL it has only scheme and host.
 #[must_use]
-pub fn list(scheduler: &Scheduler, known: &Known) -> Value {
+pub fn list(scheduler: &Scheduler, known: &Known) -> Rules {
     let problems = known.by_stream();
     let listed = scheduler.list();
     let mut jobs = listed.iter().peekable();
     let rules = scheduler.rules().iter().map(|it| {
         let own = std::iter::from_fn(|| jobs.next_if(|job| job.id.rule == it.name));
-        json!({
-            "name": it.name,
-            "kind": it.kind.name(),
-            "streams": it.streams.as_str(),
-            "target": some(&it.target),
-            "on_demand": it.on_demand,
-            "configured": scheduler.is_configured(&it.name),
-            "paused": scheduler.is_paused(&it.name),
-            "jobs": own.map(|listed| job(listed, it.kind, problems.get(listed.id.stream.as_str()))).collect::<Vec<_>>(),
-        })
+        let show =
+            |listed: &Listed<'_>| job(listed, it.kind, problems.get(listed.id.stream.as_str()));
+        Rule {
+            name: it.name.clone(),
+            kind: it.kind.into(),
+            streams: it.streams.as_str().to_owned(),
+            target: owned(&it.target),
+            on_demand: it.on_demand,
+            configured: scheduler.is_configured(&it.name),
+            paused: scheduler.is_paused(&it.name),
+            jobs: own.map(show).collect(),
+        }
     });
     // The operator has not added the default fallback, so it is listed only while it acts.
-    let acts = |job: &Value| job["state"] != State::Idle.name();
-    let is_shown = |rule: &Value| {
-        rule["name"] != jobs::fallback::DEFAULT_RULE
-            || rule["jobs"]
-                .as_array()
-                .is_some_and(|jobs| jobs.iter().any(acts))
-    };
-    json!({"rules": rules.filter(is_shown).collect::<Vec<_>>()})
+    let acts = |job: &Job| job.state != JobState::Idle;
+    let is_shown =
+        |rule: &Rule| rule.name != jobs::fallback::DEFAULT_RULE || rule.jobs.iter().any(acts);
+    Rules {
+        rules: rules.filter(is_shown).collect(),
+    }
 }
 
 /// The body of the refusal of a rule that would be accepted with `confirm_host`.
 #[must_use]
-pub fn unconfirmed(host: &str) -> Value {
+pub fn unconfirmed(host: &str) -> ErrorBody {
     let message = format!(
         "{host} is not in jobs.hosts. If this server shall connect to it, confirm the host: \
          add --confirm-host to the command, or \"confirm_host\": true to the request"
     );
-    json!({"error": {"code": "refused", "message": message, "confirm_host": host}})
+    let mut body = ErrorBody::new(ErrorCode::Refused, message);
+    body.error.confirm_host = Some(host.to_owned());
+    body
 }
 
 /// `problems` are those of the job's stream.
-fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Value {
+fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Job {
     let mut status = listed.status.cloned().unwrap_or_else(|| Status {
         id: listed.id.clone(),
         ..Status::default()
@@ -65,8 +67,6 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
     if is_unready && status.state == State::Idle {
         status.state = State::Connecting;
     }
-    let mut shown = status.show();
-    shown["edge"] = json!(listed.worker.ok());
     // The result of a running pull is the publish of its stream.
     let publishes = kind == Kind::Pull && status.state == State::Running;
     let is_own = |it: &&&Problem| match it.subject.kind.as_str() {
@@ -78,11 +78,50 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Val
     let stands = |it: &&&Problem| {
         it.severity == Severity::Critical && it.code != ::problems::Code::JobFailed.name()
     };
-    if status.state == State::Running && (status.is_stalled || own.iter().any(stands)) {
-        shown["state"] = "stalled".into();
+    let is_stalled =
+        status.state == State::Running && (status.is_stalled || own.iter().any(stands));
+    let state = match is_stalled {
+        true => JobState::Stalled,
+        false => status.state.into(),
+    };
+    Job {
+        stream: status.id.stream,
+        edge: listed.worker.ok().map(str::to_owned),
+        state: state.into(),
+        problems: own.into_iter().copied().collect(),
+        since: status.since,
+        failures: status.failures,
+        bytes: status.bytes,
+        skips: status.skips,
+        lag_ms: status.lag_ms,
+        srt: status.srt.map(SrtLink::from),
+        error: (status.error).map(|Failure { code, message }| JobError { code, message }),
     }
-    shown["problems"] = own.iter().map(|it| it.show()).collect();
-    shown
+}
+
+impl From<State> for JobState {
+    fn from(state: State) -> Self {
+        match state {
+            State::Idle => Self::Idle,
+            State::Connecting => Self::Connecting,
+            State::Running => Self::Running,
+            State::Waiting => Self::Waiting,
+        }
+    }
+}
+
+impl From<Link> for SrtLink {
+    fn from(link: Link) -> Self {
+        Self {
+            latency_ms: link.latency_ms,
+            round_trip_ms: link.round_trip_ms,
+            lost_packets: link.lost_packets,
+            repaired_packets: link.repaired_packets,
+            dropped_packets: link.dropped_packets,
+            dropped_frames: None,
+            encrypted: None,
+        }
+    }
 }
 
 #[cfg(test)]
@@ -105,14 +144,14 @@ mod tests {
                 status,
                 is_held: false,
             };
-            job(&listed, Kind::Fallback, None)["state"].clone()
+            job(&listed, Kind::Fallback, None).state
         };
         let watching = Status {
             memo: Some(Memo::default()),
             ..Status::default()
         };
-        assert_eq!(state(None), "connecting");
-        assert_eq!(state(Some(&Status::default())), "connecting");
-        assert_eq!(state(Some(&watching)), "idle");
+        assert_eq!(state(None), JobState::Connecting);
+        assert_eq!(state(Some(&Status::default())), JobState::Connecting);
+        assert_eq!(state(Some(&watching)), JobState::Idle);
     }
 }

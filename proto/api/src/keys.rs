@@ -1,10 +1,10 @@
-//! Changes of keys. The node that receives the request hashes the secret, so only the hash crosses a link.
+//! Issued keys. The node that receives a change hashes the secret, so only the hash crosses a link.
 
-use messages::v1::AccessChange;
+use messages::v1::{AccessChange, AccessKey};
 use model::Secret;
-use serde_json::{Value, json};
 
-use crate::Error;
+use crate::response::{IssuedKey, Key};
+use crate::{Error, owned};
 
 /// A request that changes a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,8 +47,8 @@ pub struct NewKey {
 pub struct Prepared {
     /// The request to an origin.
     pub change: AccessChange,
-    /// The response once the change is made. It may contain the secret.
-    pub response: Value,
+    /// The response once the change is made; `None` for a revocation.
+    pub issued: Option<IssuedKey>,
 }
 
 impl KeyChange {
@@ -60,26 +60,43 @@ impl KeyChange {
         let with_secret = |name: String, secret: Option<Secret>| {
             let secret = secret.map_or_else(|| draw().map(Secret::new), Ok);
             let secret = secret.map_err(Error::Unavailable)?;
-            let response = json!({"name": name, "key": secret.expose()});
-            Ok::<_, Error>(((name, access::issued::hash(secret.expose())), response))
+            let hashed = (name.clone(), access::issued::hash(secret.expose()));
+            let key = secret.expose().to_owned();
+            Ok::<_, Error>((hashed, Some(IssuedKey { name, key })))
         };
-        let (change, response) = match self {
+        let (change, issued) = match self {
             Self::Issue(key) => {
-                let (hashed, response) = with_secret(key.name, key.secret)?;
+                let (hashed, issued) = with_secret(key.name, key.secret)?;
                 let (scope, limits) = ((key.on, key.public), (key.seconds, key.at_once));
                 let change = messages::access::issue(hashed, &key.may, scope, limits);
-                (change.map_err(Error::Invalid)?, response)
+                (change.map_err(Error::Invalid)?, issued)
             }
             Self::Rotate {
                 name,
                 grace,
                 secret,
             } => {
-                let (hashed, response) = with_secret(name, secret)?;
-                (messages::access::rotate(hashed, grace), response)
+                let (hashed, issued) = with_secret(name, secret)?;
+                (messages::access::rotate(hashed, grace), issued)
             }
-            Self::Revoke(name) => (messages::access::revoke(name), json!({})),
+            Self::Revoke(name) => (messages::access::revoke(name), None),
         };
-        Ok(Prepared { change, response })
+        Ok(Prepared { change, issued })
+    }
+}
+
+/// A key in a list.
+#[must_use]
+pub fn show(key: &AccessKey) -> Key {
+    Key {
+        name: key.name.clone(),
+        may: messages::access::verbs(key.may)
+            .map(str::to_owned)
+            .collect(),
+        on: owned(&key.on),
+        public: owned(&key.public),
+        issued: key.issued,
+        until: key.until,
+        at_once: (key.at_once > 0).then_some(key.at_once),
     }
 }

@@ -1,5 +1,5 @@
-//! The admin API, `/api/v1`, without I/O: [`Request::parse`] reads a request, and the other modules make JSON of what
-//! the nodes of a cluster report. An origin collects those reports.
+//! The admin API, `/api/v1`, without I/O: [`Request::parse`] reads a request, and the other modules make a
+//! [`response`] of what the nodes of a cluster report. An origin collects those reports.
 //!
 //! `openapi.json` describes every route. Times are seconds since 1970.
 
@@ -15,21 +15,25 @@ pub mod events;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod jobs;
-mod keys;
+pub mod keys;
 pub mod live;
 mod page;
 pub mod problems;
 pub mod recordings;
 mod request;
+pub mod response;
 pub mod sessions;
+pub mod settings;
 pub mod state;
 mod viewers;
+mod word;
 
 use tonic::{Code, Status};
 
 pub use self::keys::{KeyChange, NewKey, Prepared};
 pub use self::page::Page;
 pub use self::request::{Backup, ClientId, Import, Request, Whom};
+pub use self::word::{Word, Words};
 
 /// Bytes of a request or a response on its way between an edge and an origin. The largest is a recording segment.
 #[allow(
@@ -100,4 +104,9 @@ impl From<Status> for Error {
 /// An empty text of the protocol is `null` in JSON.
 fn some(text: &str) -> Option<&str> {
     (!text.is_empty()).then_some(text)
+}
+
+/// Like [`some`], for a field of a response.
+fn owned(text: &str) -> Option<String> {
+    some(text).map(str::to_owned)
 }

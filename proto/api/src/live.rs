@@ -7,11 +7,13 @@ use ::problems::{Code, OnAir, Problem};
 use ledger::claim::StreamState;
 use messages::v1::{Encoder, Session, SessionAnswer};
 use model::StreamKey;
-use serde_json::{Value, json};
 
 use crate::problems::Known;
+use crate::response::{
+    self, Audio, Client, ClientRole, Clients, Overview, SrtLink, Streams, Video, Warning,
+};
 use crate::viewers::{self, Report, rounded};
-use crate::{ClientId, Error, Page, some};
+use crate::{ClientId, Error, Page, owned, some};
 
 /// The protocol of a publish that is a pull.
 pub const PULL: &str = "pull";
@@ -123,9 +125,9 @@ impl<'a> Live<'a> {
         }
     }
 
-    /// Totals. With `has_names`, also the epoch of each stream.
+    /// The totals at `at_ms`, without the [origins](crate::cluster::add_origins). With `has_names`, also the epoch of each stream.
     #[must_use]
-    pub fn overview(&self, has_names: bool) -> Value {
+    pub fn overview(&self, has_names: bool, at_ms: u64) -> Overview {
         let sites = || {
             self.edges
                 .answers
@@ -134,24 +136,22 @@ impl<'a> Live<'a> {
         };
         let streams = || self.streams.values();
         let is_unhealthy = |it: &&Stream<'_>| !Self::warnings(it).is_empty();
-        let mut overview = json!({
-            "streams": self.streams.len(),
-            "problems": self.known.summary(),
-            "streams_with_warnings": streams().filter(is_unhealthy).count(),
-            "viewers": streams().map(Stream::viewers).sum::<u64>(),
-            "edges": self.edges.answers.len() + self.edges.silent.len(),
-            "silent": self.edges.silent,
-            "bytes_received": sites().map(|it| it.bytes_received).sum::<u64>(),
-            "bytes_sent": sites().map(|it| it.bytes_sent).sum::<u64>(),
-        });
-        if has_names {
-            let epochs = self
-                .streams
-                .iter()
-                .map(|(name, it)| (name.clone(), it.state.epoch.0));
-            overview["names"] = epochs.collect();
+        let epochs = self.streams.iter();
+        let epochs = epochs.map(|(name, it)| (name.clone(), it.state.epoch.0));
+        Overview {
+            at_ms,
+            streams: self.streams.len(),
+            streams_with_warnings: streams().filter(is_unhealthy).count(),
+            problems: self.known.summary(),
+            viewers: streams().map(Stream::viewers).sum(),
+            origins: 0,
+            edges: self.edges.answers.len() + self.edges.silent.len(),
+            leader: None,
+            silent: self.edges.silent.clone(),
+            bytes_received: sites().map(|it| it.bytes_received).sum(),
+            bytes_sent: sites().map(|it| it.bytes_sent).sum(),
+            names: has_names.then(|| epochs.collect()),
         }
-        overview
     }
 
     /// The viewers and the traffic, for the statistics of the audience.
@@ -175,18 +175,21 @@ impl<'a> Live<'a> {
 
     /// A page of the streams, in the order of their names.
     #[must_use]
-    pub fn streams(&self, page: &Page) -> Value {
+    pub fn streams(&self, page: &Page) -> Streams {
         let all = self.streams.iter().map(|(name, it)| (name.clone(), it));
-        let mut answer = page.of("streams", all, |name, stream| self.show(name, stream));
-        answer["silent"] = json!(self.edges.silent);
-        answer
+        let (streams, paging) = page.of(all, |name, stream| self.show(name, stream));
+        Streams {
+            streams,
+            silent: self.edges.silent.clone(),
+            paging,
+        }
     }
 
     /// One stream.
     ///
     /// # Errors
     /// It is not published.
-    pub fn stream(&self, key: &StreamKey) -> Result<Value, Error> {
+    pub fn stream(&self, key: &StreamKey) -> Result<response::Stream, Error> {
         let name = key.path();
         let stream = self.streams.get(&name);
         let stream = stream.ok_or_else(|| Error::NotFound(format!("nobody publishes {name}")))?;
@@ -194,28 +197,29 @@ impl<'a> Live<'a> {
     }
 
     /// The problems of a stream's publish, in the form of the released field `warnings`.
-    fn warnings(stream: &Stream<'_>) -> Vec<Value> {
+    fn warnings(stream: &Stream<'_>) -> Vec<Warning> {
         let own = (stream.problems.iter()).filter(|it| it.subject.kind == "stream");
-        own.map(|it| json!({"code": it.code, "message": it.cause}))
-            .collect()
+        let warning = |it: &&Problem| Warning {
+            code: it.code.clone(),
+            message: it.cause.clone(),
+        };
+        own.map(warning).collect()
     }
 
-    fn show(&self, name: &str, stream: &Stream<'_>) -> Value {
+    fn show(&self, name: &str, stream: &Stream<'_>) -> response::Stream {
         let (mut by_edge, mut by_protocol) = (BTreeMap::<_, u64>::new(), BTreeMap::<_, u64>::new());
         for (edge, protocol, count) in stream.whole_viewers() {
-            *by_edge.entry(edge).or_default() += count;
-            *by_protocol.entry(protocol).or_default() += count;
+            *by_edge.entry(edge.to_owned()).or_default() += count;
+            *by_protocol.entry(protocol.to_owned()).or_default() += count;
         }
         let encoder = stream.encoder();
         let known = |number: u64| (number > 0).then_some(number);
-        let video = encoder.filter(|it| !it.video.is_empty()).map(|it| {
-            json!({
-                "codec": it.video,
-                "width": known(it.width.into()),
-                "height": known(it.height.into()),
-                "frame_rate": (it.frames_per_100_s > 0).then(|| f64::from(it.frames_per_100_s) / 100.0),
-                "key_frame_interval_ms": known(it.key_frame_interval_ms),
-            })
+        let video = encoder.filter(|it| !it.video.is_empty()).map(|it| Video {
+            codec: it.video.clone(),
+            width: known(it.width.into()),
+            height: known(it.height.into()),
+            frame_rate: (it.frames_per_100_s > 0).then(|| f64::from(it.frames_per_100_s) / 100.0),
+            key_frame_interval_ms: known(it.key_frame_interval_ms),
         });
         let site = stream
             .edge()
@@ -227,28 +231,34 @@ impl<'a> Live<'a> {
             .any(|it| failures.contains(&it.code.as_str()));
         let trace = encoder.and_then(|it| some(&it.trace_id));
         let jaeger = site.and_then(|it| some(it.trace_url.trim_end_matches('/')));
-        json!({
-            "name": name,
-            "epoch": stream.state.epoch.0,
-            "edge": stream.edge(),
-            "origin": stream.state.origin.as_ref().map(|it| it.as_str()),
-            "publisher": stream.publisher.map(|(edge, it)| client(edge, it)),
-            "source": stream.publisher.map(|(_, it)| source(it)),
-            "standby": stream.standby.iter().map(|(edge, it)| client(edge, it)).collect::<Vec<_>>(),
-            "seconds": stream.publisher.map(|(_, it)| it.duration_ms / 1_000),
-            "recording": stream.publisher.is_some_and(|(_, it)| it.recorded) && !is_unrecorded,
-            "video": video,
-            "audio": encoder.and_then(|it| some(&it.audio)).map(|codec| json!({ "codec": codec })),
-            "skipped": encoder.map_or(&[][..], |it| &it.skipped),
-            "bitrate": encoder.and_then(|it| known(it.bitrate)),
-            "viewers": stream.viewers(),
-            "viewers_by_edge": by_edge,
-            "viewers_by_protocol": by_protocol,
-            "warnings": Self::warnings(stream),
-            "problems": stream.problems.iter().map(|it| it.show()).collect::<Vec<_>>(),
-            "trace_id": trace,
-            "trace_url": jaeger.zip(trace).map(|(jaeger, id)| format!("{jaeger}/trace/{id}")),
-        })
+        let standby = stream.standby.iter().map(|(edge, it)| client(edge, it));
+        let audio = encoder.and_then(|it| owned(&it.audio));
+        response::Stream {
+            name: name.to_owned(),
+            epoch: stream.state.epoch.0,
+            edge: stream.edge().map(str::to_owned),
+            origin: stream
+                .state
+                .origin
+                .as_ref()
+                .map(|it| it.as_str().to_owned()),
+            publisher: stream.publisher.map(|(edge, it)| client(edge, it)),
+            source: stream.publisher.map(|(_, it)| source(it).into()),
+            standby: standby.collect(),
+            seconds: stream.publisher.map(|(_, it)| it.duration_ms / 1_000),
+            recording: stream.publisher.is_some_and(|(_, it)| it.recorded) && !is_unrecorded,
+            video,
+            audio: audio.map(|codec| Audio { codec }),
+            skipped: encoder.map(|it| it.skipped.clone()).unwrap_or_default(),
+            bitrate: encoder.and_then(|it| known(it.bitrate)),
+            viewers: stream.viewers(),
+            viewers_by_edge: by_edge,
+            viewers_by_protocol: by_protocol,
+            warnings: Self::warnings(stream),
+            problems: stream.problems.iter().copied().collect(),
+            trace_id: trace.map(str::to_owned),
+            trace_url: (jaeger.zip(trace)).map(|(jaeger, id)| format!("{jaeger}/trace/{id}")),
+        }
     }
 }
 
@@ -300,7 +310,7 @@ impl<'a> Stream<'a> {
 
 /// A page of clients. Each edge was asked for one more than `limit`.
 #[must_use]
-pub fn clients(edges: &Edges, limit: usize) -> Value {
+pub fn clients(edges: &Edges, limit: usize) -> Clients {
     let all = edges.answers.iter();
     let mut all = all.flat_map(|(edge, answer)| answer.sessions.iter().map(move |it| (edge, it)));
     let shown: Vec<_> = all
@@ -308,8 +318,11 @@ pub fn clients(edges: &Edges, limit: usize) -> Value {
         .take(limit)
         .map(|(edge, it)| client(edge, it))
         .collect();
-    let next = all.next().and(shown.last()).map(|last| last["id"].clone());
-    json!({"clients": shown, "next": next, "silent": edges.silent})
+    Clients {
+        next: all.next().and(shown.last()).map(|last| last.id.clone()),
+        clients: shown,
+        silent: edges.silent.clone(),
+    }
 }
 
 fn source(session: &Session) -> OnAir {
@@ -320,34 +333,38 @@ fn source(session: &Session) -> OnAir {
     }
 }
 
-fn client(edge: &str, session: &Session) -> Value {
+fn client(edge: &str, session: &Session) -> Client {
     let is_publisher = session.encoder.is_some();
     let id = ClientId {
         edge: edge.to_owned(),
         number: session.number,
     };
-    json!({
-        "id": id.to_string(),
-        "edge": edge,
-        "role": if is_publisher { "publisher" } else { "viewer" },
-        "stream": session.stream,
-        "plays_recording": session.recorded && !is_publisher,
-        "priority": (session.priority > 0).then_some(session.priority),
-        "standby": session.is_standing_by,
-        "address": session.address,
-        "protocol": session.protocol,
-        "key": some(&session.key),
-        "sub": some(&session.subject),
-        "began": session.began_ms / 1_000,
-        "seconds": session.duration_ms / 1_000,
-        "srt": session.link.map(|it| json!({
-            "latency_ms": it.latency_ms,
-            "round_trip_ms": (it.round_trip_ms > 0).then_some(it.round_trip_ms),
-            "lost_packets": it.lost_packets,
-            "repaired_packets": it.repaired_packets,
-            "dropped_packets": it.dropped_packets,
-            "dropped_frames": it.dropped_frames,
-            "encrypted": it.is_encrypted,
-        })),
-    })
+    let role = match is_publisher {
+        true => ClientRole::Publisher,
+        false => ClientRole::Viewer,
+    };
+    Client {
+        id: id.to_string(),
+        edge: id.edge,
+        role: role.into(),
+        stream: session.stream.clone(),
+        plays_recording: session.recorded && !is_publisher,
+        priority: (session.priority > 0).then_some(session.priority),
+        standby: session.is_standing_by,
+        address: session.address.clone(),
+        protocol: session.protocol.clone(),
+        key: owned(&session.key),
+        sub: owned(&session.subject),
+        began: session.began_ms / 1_000,
+        seconds: session.duration_ms / 1_000,
+        srt: session.link.map(|it| SrtLink {
+            latency_ms: it.latency_ms,
+            round_trip_ms: (it.round_trip_ms > 0).then_some(it.round_trip_ms),
+            lost_packets: it.lost_packets,
+            repaired_packets: it.repaired_packets,
+            dropped_packets: it.dropped_packets,
+            dropped_frames: Some(it.dropped_frames),
+            encrypted: Some(it.is_encrypted),
+        }),
+    }
 }

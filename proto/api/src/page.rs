@@ -1,6 +1,6 @@
 //! Long lists in pages.
 
-use serde_json::{Value, json};
+use crate::response::Paging;
 
 /// Which part of a list is wanted.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,22 +17,22 @@ impl Page {
     /// Each page of recordings walks the whole catalog, so one page may hold about 10 MB of them.
     pub(crate) const RECORDINGS_MAX: usize = 100_000;
 
-    /// The response with this page of `all`, which have unique names and any order.
-    pub(crate) fn of<T>(
+    /// This page of `all`, which have unique names and any order.
+    pub(crate) fn of<T, U>(
         &self,
-        field: &str,
         all: impl Iterator<Item = (String, T)>,
-        show: impl Fn(&str, &T) -> Value,
-    ) -> Value {
+        show: impl Fn(&str, &T) -> U,
+    ) -> (Vec<U>, Paging) {
         let mut total = 0_usize;
         let later = all.inspect(|_| total += 1);
         let mut later: Vec<_> = later.filter(|(name, _)| *name > self.after).collect();
         later.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let has_more = later.len() > self.limit;
         later.truncate(self.limit);
-        let next = later.last().filter(|_| has_more).map(|(name, _)| name);
-        let shown: Vec<_> = later.iter().map(|(name, it)| show(name, it)).collect();
-        json!({field: shown, "next": next, "total": total})
+        let last = later.last().filter(|_| has_more);
+        let next = last.map(|(name, _)| name.clone());
+        let shown = later.iter().map(|(name, it)| show(name, it));
+        (shown.collect(), Paging { next, total })
     }
 }
 
@@ -52,13 +52,13 @@ mod tests {
             );
             loop {
                 let all = ["d", "a", "e", "c", "b"].map(|name| (name.to_owned(), ()));
-                let answer = page.of("all", all.into_iter(), |name, ()| name.into());
-                assert_eq!(answer["total"], 5);
-                seen.extend(answer["all"].as_array().unwrap().clone());
-                let Some(next) = answer["next"].as_str() else {
+                let (names, paging) = page.of(all.into_iter(), |name, ()| name.to_owned());
+                assert_eq!(paging.total, 5);
+                seen.extend(names);
+                let Some(next) = paging.next else {
                     break;
                 };
-                page.after = next.to_owned();
+                page.after = next;
             }
             assert_eq!(seen, ["a", "b", "c", "d", "e"], "{limit}");
         }

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ::problems::{Problem, Severity};
 use model::StreamKey;
-use serde_json::{Value, json};
 
 use crate::Page;
+use crate::response::{Health, ProblemPage, Problems, Verdict};
 
 /// What one node knows about the problems of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +22,7 @@ pub struct Known {
 impl Known {
     /// The verdict, and the number of problems of each severity.
     #[must_use]
-    pub fn summary(&self) -> Value {
+    pub fn summary(&self) -> Verdict {
         let count = |severity| {
             self.problems
                 .iter()
@@ -31,24 +31,24 @@ impl Known {
         };
         let (critical, warning) = (count(Severity::Critical), count(Severity::Warning));
         let status = match (critical, warning, self.unreported.len()) {
-            (1.., ..) => "critical",
-            (0, 1.., _) => "warning",
-            (0, 0, 1..) => "unknown",
-            (0, 0, 0) => "ok",
+            (1.., ..) => Health::Critical,
+            (0, 1.., _) => Health::Warning,
+            (0, 0, 1..) => Health::Unknown,
+            (0, 0, 0) => Health::Ok,
         };
-        json!({
-            "status": status,
-            "critical": critical,
-            "warning": warning,
-            "info": count(Severity::Info),
-            "unreported": self.unreported,
-            "draining": self.draining,
-        })
+        Verdict {
+            status: status.into(),
+            critical,
+            warning,
+            info: count(Severity::Info),
+            unreported: self.unreported.clone(),
+            draining: self.draining.clone(),
+        }
     }
 
     /// A page of the problems, the most severe first, with the [summary](Self::summary) of all of them.
     #[must_use]
-    pub fn list(mut self, stream: Option<&StreamKey>, page: &Page) -> Value {
+    pub fn list(mut self, stream: Option<&StreamKey>, page: &Page) -> ProblemPage {
         if let Some(path) = stream.map(StreamKey::path) {
             self.problems
                 .retain(|it| it.subject.stream.as_ref() == Some(&path));
@@ -61,11 +61,12 @@ impl Known {
                 it,
             )
         });
-        let mut answer = page.of("problems", named, |_, it| it.show());
-        for (name, value) in self.summary().as_object().into_iter().flatten() {
-            answer[name] = value.clone();
+        let (problems, paging) = page.of(named, |_, it| (*it).into());
+        ProblemPage {
+            verdict: self.summary(),
+            problems: Problems(problems),
+            paging,
         }
-        answer
     }
 
     /// The problems that affect each stream: those of its publish, its recording and its jobs.

@@ -7,8 +7,8 @@ use model::Epoch;
 use recording::limits::FILE_BYTES_MAX;
 use recording::sessions::Grouping;
 use recording::{Catalog, Content, LogStart, Piece, Recording, Timeline, packed, seal};
-use serde_json::{Value, json};
 
+use crate::response::{self, Recordings, Segments, Session};
 use crate::sessions::{self, Reports};
 use crate::{Error, Page};
 
@@ -48,27 +48,23 @@ impl From<ImportPosition> for PieceQuery {
     }
 }
 
-/// A recording in a list.
-#[must_use]
-pub fn summary(it: &RecordingSummary) -> Value {
-    let mut shown = json!({
-        "stream": it.stream,
-        "began": it.began_ms / 1_000,
-        "seconds": it.duration_ms / 1_000,
-        "bytes": it.bytes,
-        "recording": it.recording,
-    });
-    if it.importing {
-        shown["importing"] = true.into();
+fn summary(it: &RecordingSummary) -> response::RecordingSummary {
+    response::RecordingSummary {
+        stream: it.stream.clone(),
+        began: it.began_ms / 1_000,
+        seconds: it.duration_ms / 1_000,
+        bytes: it.bytes,
+        recording: it.recording,
+        importing: it.importing,
     }
-    shown
 }
 
 /// A page of recordings, in the order of their names.
 #[must_use]
-pub fn list(all: &[RecordingSummary], page: &Page) -> Value {
+pub fn list(all: &[RecordingSummary], page: &Page) -> Recordings {
     let named = all.iter().map(|it| (it.stream.clone(), it));
-    page.of("recordings", named, |_, it| summary(it))
+    let (recordings, paging) = page.of(named, |_, it| summary(it));
+    Recordings { recordings, paging }
 }
 
 /// The figures of a recording, from its segments. `None` if nothing is recorded.
@@ -95,18 +91,17 @@ pub fn sessions(
     timeline: &Timeline,
     grouping: &Grouping,
     is_recorded: bool,
-) -> Option<Value> {
-    let mut shown = summary(&summarize(stream, timeline, is_recorded)?);
+) -> Option<(response::RecordingSummary, Vec<Session>)> {
+    let shown = summary(&summarize(stream, timeline, is_recorded)?);
     let all = grouping.sessions(timeline);
-    shown["sessions"] = all.iter().map(sessions::show).collect();
-    Some(shown)
+    Some((shown, all.iter().map(sessions::show).collect()))
 }
 
 /// The names of a recording's segments, in order.
 ///
 /// # Errors
 /// Nothing is recorded.
-pub fn segments(timeline: &Timeline, is_recorded: bool) -> Result<Value, Error> {
+pub fn segments(timeline: &Timeline, is_recorded: bool) -> Result<Segments, Error> {
     let names: Vec<_> = timeline
         .entries()
         .iter()
@@ -114,7 +109,10 @@ pub fn segments(timeline: &Timeline, is_recorded: bool) -> Result<Value, Error> 
         .collect();
     match names.is_empty() {
         true => Err(nothing()),
-        false => Ok(json!({"segments": names, "recording": is_recorded})),
+        false => Ok(Segments {
+            segments: names,
+            recording: is_recorded,
+        }),
     }
 }
 

@@ -6,9 +6,9 @@ use ledger::tables::Schema as _;
 use messages::v1::{RecordingList, SessionMarks};
 use model::StreamKey;
 use recording::sessions::{Grouping, Marks, NoSession, Selector, Session, Tickets, Title};
-use serde_json::{Value, json};
 
 use crate::Error;
+use crate::response::{self, Ticket};
 
 /// A request about the sessions of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -98,27 +98,27 @@ impl From<NoSession> for Error {
 
 /// A session in a list.
 #[must_use]
-pub fn show(session: &Session<'_>) -> Value {
+pub fn show(session: &Session<'_>) -> response::Session {
     let timeline = session.timeline();
-    json!({
-        "id": session.id().0,
-        "publishes": session.ids().map(|it| it.0).collect::<Vec<_>>(),
-        "title": session.title,
-        "hidden": session.is_hidden,
-        "began": session.began_ms() / 1_000,
-        "seconds": timeline.duration_ms() / 1_000,
-        "bytes": timeline.bytes(),
-    })
+    response::Session {
+        id: session.id().0,
+        publishes: session.ids().map(|it| it.0).collect(),
+        title: session.title.map(str::to_owned),
+        hidden: session.is_hidden,
+        began: session.began_ms() / 1_000,
+        seconds: timeline.duration_ms() / 1_000,
+        bytes: timeline.bytes(),
+    }
 }
 
 /// A ticket that was issued at `now_ms`.
 #[must_use]
-pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Value {
+pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Ticket {
     let path = key.path();
     let path = model::url::encode_path(&path);
-    json!({
-        "ticket": ticket,
-        "until": now_ms.saturating_add(Tickets::VALID_MS) / 1_000,
-        "page": format!("/recordings/{path}?{}={ticket}", Tickets::PARAMETER),
-    })
+    Ticket {
+        ticket: ticket.to_owned(),
+        until: now_ms.saturating_add(Tickets::VALID_MS) / 1_000,
+        page: format!("/recordings/{path}?{}={ticket}", Tickets::PARAMETER),
+    }
 }

@@ -4,8 +4,8 @@ use ledger::Snapshot;
 use ledger::access::Access;
 use ledger::object::Summary;
 use model::{ObjectKind, SlotValue, VhostName};
-use serde_json::{Value, json};
 
+use crate::response::{Ban, Bans, SharedObject, SharedObjects, Slot, Slots};
 use crate::{Error, Page};
 
 /// A longer value is left out, so that a page stays small.
@@ -13,23 +13,29 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// The bans that are in force at `now`.
 #[must_use]
-pub fn bans(access: &Access, now: u64) -> Value {
+pub fn bans(access: &Access, now: u64) -> Bans {
     let bans = access.bans().filter(|(_, ban)| ban.until > now);
-    let bans = bans.map(|(whom, ban)| json!({"name": whom, "until": ban.until}));
-    json!({"bans": bans.collect::<Vec<_>>()})
+    let bans = bans.map(|(whom, ban)| Ban {
+        name: whom.to_owned(),
+        until: ban.until,
+    });
+    Bans {
+        bans: bans.collect(),
+    }
 }
 
 /// A page of the shared objects of clients and scripts.
 #[must_use]
-pub fn objects(state: &Snapshot, page: &Page) -> Value {
-    page.of("objects", all(state), show)
+pub fn objects(state: &Snapshot, page: &Page) -> SharedObjects {
+    let (objects, paging) = page.of(all(state), show);
+    SharedObjects { objects, paging }
 }
 
 /// A shared object with a page of its slots.
 ///
 /// # Errors
 /// There is none of this name.
-pub fn object(state: &Snapshot, name: &str, page: &Page) -> Result<Value, Error> {
+pub fn object(state: &Snapshot, name: &str, page: &Page) -> Result<Slots, Error> {
     let found = all(state).find(|(known, _)| known == name);
     let (_, object) =
         found.ok_or_else(|| Error::NotFound(format!("there is no shared object {name}")))?;
@@ -38,9 +44,12 @@ pub fn object(state: &Snapshot, name: &str, page: &Page) -> Result<Value, Error>
         .map(|(name, value)| (name.as_str(), value));
     // Clients keep slots of their own under such names.
     let slots = slots.filter(|(name, _)| !name.starts_with('\0'));
-    let mut answer = page.of("slots", slots.map(|(name, it)| (name.to_owned(), it)), slot);
-    answer["object"] = show(name, &object);
-    Ok(answer)
+    let (slots, paging) = page.of(slots.map(|(name, it)| (name.to_owned(), it)), slot);
+    Ok(Slots {
+        object: show(name, &object),
+        slots,
+        paging,
+    })
 }
 
 fn all(state: &Snapshot) -> impl Iterator<Item = (String, Summary<'_>)> {
@@ -50,21 +59,20 @@ fn all(state: &Snapshot) -> impl Iterator<Item = (String, Summary<'_>)> {
     objects.map(|it| (it.key.to_string(), it))
 }
 
-fn show(name: &str, object: &Summary<'_>) -> Value {
-    json!({
-        "name": name,
-        "persistent": object.kind == ObjectKind::Persistent,
-        "version": object.version.0,
-        "slots": object.slots,
-    })
+fn show(name: &str, object: &Summary<'_>) -> SharedObject {
+    SharedObject {
+        name: name.to_owned(),
+        persistent: object.kind == ObjectKind::Persistent,
+        version: object.version.0,
+        slots: object.slots,
+    }
 }
 
-fn slot(name: &str, value: &&SlotValue) -> Value {
-    let mut shown = json!({"name": name, "bytes": value.0.len()});
-    if value.0.len() <= VALUE_BYTES_MAX
-        && let Ok((value, _)) = amf::amf0::read_prefix(&value.0)
-    {
-        shown["value"] = amf::json::show(&value);
+fn slot(name: &str, SlotValue(bytes): &&SlotValue) -> Slot {
+    let read = (bytes.len() <= VALUE_BYTES_MAX).then(|| amf::amf0::read_prefix(bytes).ok());
+    Slot {
+        name: name.to_owned(),
+        bytes: bytes.len(),
+        value: read.flatten().map(|(value, _)| amf::json::show(&value)),
     }
-    shown
 }

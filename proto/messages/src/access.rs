@@ -1,12 +1,11 @@
 //! Keys of operators, as people and programs write them.
 
 use bytes::Bytes;
-use serde_json::{Value, json};
 
 use crate::v1::access_change::Change;
-use crate::v1::{AccessChange, AccessKey, IssueKey, RotateKey};
+use crate::v1::{AccessChange, IssueKey, RotateKey};
 
-/// What a key allows, with its bit in [`AccessKey::may`].
+/// What a key allows, with its bit in [`IssueKey::may`].
 const VERBS: [(u32, &str); 8] = [
     (1, "publish"),
     (2, "play"),
@@ -73,24 +72,10 @@ const fn change(change: Change) -> AccessChange {
     }
 }
 
-/// The keys as JSON, with the names of their fields in the configuration. Times are seconds since 1970.
-#[must_use]
-pub fn list<'a>(keys: impl Iterator<Item = &'a AccessKey>) -> String {
-    let text = |text: &String| (!text.is_empty()).then(|| text.clone());
-    let keys = keys.map(|key| {
-        let may = VERBS.iter().filter(|(bit, _)| key.may & bit != 0);
-        let may: Vec<&str> = may.map(|(_, verb)| *verb).collect();
-        json!({
-            "name": key.name,
-            "may": may,
-            "on": text(&key.on),
-            "as": text(&key.public),
-            "issued": key.issued,
-            "until": key.until,
-            "at_once": (key.at_once > 0).then_some(key.at_once),
-        })
-    });
-    format!("{}\n", Value::Array(keys.collect()))
+/// The words for the bits of [`IssueKey::may`].
+pub fn verbs(may: u32) -> impl Iterator<Item = &'static str> {
+    let allowed = VERBS.into_iter().filter(move |(bit, _)| may & bit != 0);
+    allowed.map(|(_, verb)| verb)
 }
 
 #[cfg(test)]
@@ -104,17 +89,7 @@ mod tests {
             panic!("another change");
         };
         assert_eq!(key.may, 3);
-        let listed = list(
-            [&AccessKey {
-                name: key.name,
-                may: 3,
-                ..AccessKey::default()
-            }]
-            .into_iter(),
-        );
-        let listed: Value = serde_json::from_str(&listed).unwrap();
-        assert_eq!(listed[0]["may"], json!(["publish", "play"]));
-        assert_eq!(listed[0]["as"], Value::Null);
+        assert!(verbs(key.may).eq(["publish", "play"]));
         assert!(issued("watch").unwrap_err().contains("not watch"));
     }
 }

@@ -8,10 +8,10 @@ use api::channels::{
     LINKS_MAX, Label, Link, PREVIEW_SECONDS, PREVIEWS_MAX, links, page_with, previews, stream_key,
 };
 use api::live::check_confirmed;
+use api::response::{IssuedKey, IssuedLink, Preview};
 use api::{Error, KeyChange, NewKey};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use node::task::boxed;
-use serde_json::{Value, json};
 use tracing::info;
 
 use super::super::running::{CHANGE_TIMEOUT, Running, decided};
@@ -57,7 +57,7 @@ impl Running {
         &self,
         name: &ChannelName,
         grace: u64,
-    ) -> Result<Value, Error> {
+    ) -> Result<IssuedKey, Error> {
         let change = match stream_key(name, &self.keys_now(), now()) {
             Some(key) => KeyChange::Rotate {
                 name: key.to_owned(),
@@ -74,7 +74,8 @@ impl Running {
                 secret: None,
             }),
         };
-        self.change_key(change).await
+        let issued = self.change_key(change).await?;
+        issued.ok_or_else(|| Error::Unavailable("no key was issued".to_owned()))
     }
 
     pub(super) async fn new_link(
@@ -82,7 +83,7 @@ impl Running {
         name: &ChannelName,
         label: String,
         seconds: Option<u64>,
-    ) -> Result<Value, Error> {
+    ) -> Result<IssuedLink, Error> {
         let (all, now) = (links(name, &self.keys_now()), now());
         if all.iter().filter(|it| !it.has_expired(now)).count() >= LINKS_MAX {
             return Err(Error::Refused(format!(
@@ -115,10 +116,11 @@ impl Running {
             id,
             key_name,
         };
-        let mut shown = link.show(&label, now);
-        shown["page"] = page_with(name, &secret).into();
-        shown["key"] = secret.into();
-        Ok(shown)
+        Ok(IssuedLink {
+            link: link.show(&label, now),
+            page: page_with(name, &secret),
+            key: secret,
+        })
     }
 
     pub(super) async fn revoke_link(&self, name: &ChannelName, id: &str) -> Result<(), Error> {
@@ -132,7 +134,7 @@ impl Running {
         check_confirmed(&unconfirmed)
     }
 
-    pub(super) async fn new_preview(&self, name: &ChannelName) -> Result<Value, Error> {
+    pub(super) async fn new_preview(&self, name: &ChannelName) -> Result<Preview, Error> {
         let (mut old, now) = (previews(name, &self.keys_now()), now());
         let expired = old.iter().filter(|it| it.has_expired(now)).count();
         old.truncate((old.len() + 1).saturating_sub(PREVIEWS_MAX).max(expired));
@@ -144,7 +146,11 @@ impl Running {
             Some(PREVIEW_SECONDS),
         );
         tokio::try_join!(issued, self.revoke_links(old))?;
-        Ok(json!({"page": page_with(name, &secret), "key": secret, "until": now + PREVIEW_SECONDS}))
+        Ok(Preview {
+            page: page_with(name, &secret),
+            key: secret,
+            until: now + PREVIEW_SECONDS,
+        })
     }
 
     /// Revokes the stream key, the links and the previews.

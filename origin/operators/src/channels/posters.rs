@@ -4,16 +4,16 @@ use access::channel::ChannelName;
 use api::Error;
 use api::channels::{Chunk, ChunkKey, Poster, Row, unknown};
 use api::live::check_confirmed;
+use api::response::{self, PosterFile};
 use bytes::Bytes;
 use futures_util::future::{join_all, try_join_all};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 
 use super::super::running::{CHANGE_TIMEOUT, Running, decided};
 use super::now;
 
 impl Running {
-    pub(super) fn poster(&self, name: &ChannelName) -> Result<Value, Error> {
+    pub(super) fn poster(&self, name: &ChannelName) -> Result<PosterFile, Error> {
         let tables = self.raft.tables();
         let poster = tables
             .get::<Row>(name.as_str())
@@ -23,7 +23,11 @@ impl Running {
         shown.ok_or_else(|| Error::NotFound(format!("{name} has no poster")))
     }
 
-    pub(super) async fn set_poster(&self, name: &ChannelName, file: Bytes) -> Result<Value, Error> {
+    pub(super) async fn set_poster(
+        &self,
+        name: &ChannelName,
+        file: Bytes,
+    ) -> Result<response::Poster, Error> {
         let poster = Poster::inspect(&file, now(), node::random::nonzero() >> 32)?;
         let tables = self.raft.tables();
         let others = tables.rows::<Row>().filter(|(it, _)| *it != name.as_str());
@@ -41,7 +45,7 @@ impl Running {
         }
         decided(CHANGE_TIMEOUT, try_join_all(writes)).await?;
         self.replace_poster(name, Some(&poster)).await?;
-        Ok(json!(poster))
+        Ok(poster.show())
     }
 
     pub(super) async fn replace_poster(

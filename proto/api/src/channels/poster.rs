@@ -2,14 +2,12 @@
 //!
 //! Only the header of a file is read. Its kind decides the `Content-Type`, so no browser takes a poster for a document.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use ledger::tables::{Schema, Tables};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
-use crate::Error;
+use crate::response::{self, Base64, ImageKind, PosterFile};
+use crate::{Error, Words as _};
 
 /// Width and height of a poster. A browser needs 64 MiB to show one of this size.
 const SIDE_MAX: u32 = 4_096;
@@ -19,20 +17,6 @@ const CHUNK_BYTES: usize = 60 << 10;
 
 /// An upload that no row names after this many seconds has failed.
 const UPLOAD_SECONDS: u64 = 600;
-
-/// The formats of posters. None of them can carry script.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ImageKind {
-    /// PNG.
-    #[serde(rename = "image/png")]
-    Png,
-    /// JPEG.
-    #[serde(rename = "image/jpeg")]
-    Jpeg,
-    /// WebP.
-    #[serde(rename = "image/webp")]
-    Webp,
-}
 
 /// A poster without its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,18 +46,6 @@ struct Header {
     kind: ImageKind,
     width: u32,
     height: u32,
-}
-
-impl ImageKind {
-    /// Its `Content-Type`.
-    #[must_use]
-    pub const fn media_type(self) -> &'static str {
-        match self {
-            Self::Png => "image/png",
-            Self::Jpeg => "image/jpeg",
-            Self::Webp => "image/webp",
-        }
-    }
 }
 
 impl Poster {
@@ -128,23 +100,34 @@ impl Poster {
         self.keys().zip(chunks.map(|it| Chunk(file.slice_ref(it))))
     }
 
+    /// The `Content-Type` of its file.
+    #[must_use]
+    pub fn media_type(&self) -> &'static str {
+        self.kind.word()
+    }
+
+    /// The poster in a response.
+    #[must_use]
+    pub fn show(&self) -> response::Poster {
+        response::Poster {
+            id: self.id.clone(),
+            kind: self.kind.into(),
+            bytes: self.bytes,
+            width: self.width,
+            height: self.height,
+        }
+    }
+
     /// The response with its file; `None` if a chunk is missing.
     #[must_use]
-    pub fn show_with_file(&self, tables: &Tables) -> Option<Value> {
+    pub fn show_with_file(&self, tables: &Tables) -> Option<PosterFile> {
         let chunks = self
             .keys()
             .map(|key| Some(tables.get::<Chunk>(&key).row?.0));
-        let file = chunks.collect::<Option<Vec<_>>>()?.concat();
-        let mut shown = json!(self);
-        shown["data"] = STANDARD.encode(file).into();
-        Some(shown)
-    }
-
-    /// Reads what [`Self::show_with_file`] has made.
-    #[must_use]
-    pub fn read_with_file(shown: &Value) -> Option<(Self, Bytes)> {
-        let file = STANDARD.decode(shown["data"].as_str()?).ok()?;
-        Some((Self::deserialize(shown).ok()?, file.into()))
+        Some(PosterFile {
+            poster: self.show(),
+            data: Base64(chunks.collect::<Option<Vec<_>>>()?.concat()),
+        })
     }
 }
 
@@ -292,7 +275,7 @@ mod tests {
         for (kind, file) in FILES {
             let poster = Poster::inspect(file, 1, 2).unwrap();
             assert_eq!((poster.kind, poster.width, poster.height), (kind, 48, 32));
-            assert_eq!(json!(poster)["type"], kind.media_type());
+            assert_eq!(serde_json::to_value(kind).unwrap(), poster.media_type());
         }
     }
 

@@ -1,10 +1,8 @@
 //! The ingest URLs of large platforms. The default of `jobs.hosts` has their hosts.
 
-use serde::Serialize;
-use serde_json::{Value, json};
+use crate::response::{self, Presets};
 
 /// A destination that needs only a stream key.
-#[derive(Serialize)]
 pub(crate) struct Preset {
     pub(crate) name: &'static str,
     title: &'static str,
@@ -42,8 +40,16 @@ const PRESETS: [Preset; 4] = [
 
 /// The response with all presets.
 #[must_use]
-pub fn presets() -> Value {
-    json!({ "presets": PRESETS })
+pub fn presets() -> Presets {
+    let presets = PRESETS.map(|it| response::Preset {
+        name: it.name.to_owned(),
+        title: it.title.to_owned(),
+        url: it.url.to_owned(),
+        help: it.help.to_owned(),
+    });
+    Presets {
+        presets: presets.into(),
+    }
 }
 
 impl Preset {

@@ -2,19 +2,19 @@
 
 use access::channel::ChannelName;
 use jobs::{About, Definition, Kind, Rule, Scheduler};
-use serde_json::{Value, json};
 
 use super::Preset;
 use crate::problems::Known;
-use crate::{Error, some};
+use crate::response::{self, ChannelRule, Ladder, Rung};
+use crate::{Error, owned};
 
 /// The rules of one channel, as its response shows them.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub struct Rules {
-    pub(super) destinations: Vec<Value>,
-    pub(super) camera: Value,
-    pub(super) qualities: Value,
-    pub(super) fallback: Value,
+    pub(super) destinations: Vec<ChannelRule>,
+    pub(super) camera: Option<ChannelRule>,
+    pub(super) qualities: Option<ChannelRule>,
+    pub(super) fallback: Option<ChannelRule>,
 }
 
 impl Rules {
@@ -23,15 +23,15 @@ impl Rules {
     pub fn of(name: &ChannelName, scheduler: &Scheduler, own: &[Rule], known: &Known) -> Self {
         let (path, listed) = (name.path(), crate::jobs::list(scheduler, known));
         let show = |about: &About| {
-            let mut all = listed["rules"].as_array()?.iter();
-            let mut shown = all.find(|it| it["name"] == about.name)?.clone();
-            shown["jobs"]
-                .as_array_mut()?
-                .retain(|it| it["stream"] == path);
+            let mut rule = listed
+                .rules
+                .iter()
+                .find(|it| it.name == about.name)?
+                .clone();
+            rule.jobs.retain(|it| it.stream == path);
             let stored = own.iter().find(|it| it.about.name == about.name);
             let stored = stored.filter(|_| !scheduler.is_configured(&about.name));
-            add_settings(&mut shown, about, stored.map(|it| &it.definition));
-            Some(shown)
+            Some(with_settings(rule, about, stored.map(|it| &it.definition)))
         };
         let all = scheduler.rules();
         let of_kind = |kind| {
@@ -41,7 +41,7 @@ impl Rules {
         };
         let in_force = |kind| {
             let best = of_kind(kind).max_by_key(|it| it.streams.precedence());
-            best.and_then(show).unwrap_or_default()
+            best.and_then(show)
         };
         Self {
             destinations: of_kind(Kind::Push).filter_map(show).collect(),
@@ -52,28 +52,38 @@ impl Rules {
     }
 }
 
-fn add_settings(shown: &mut Value, about: &About, own: Option<&Definition>) {
-    shown["own"] = own.is_some().into();
+fn with_settings(rule: response::Rule, about: &About, own: Option<&Definition>) -> ChannelRule {
+    let mut shown = ChannelRule {
+        rule,
+        own: own.is_some(),
+        ..ChannelRule::default()
+    };
     match (about.kind, own) {
-        (Kind::Push, _) => shown["preset"] = json!(preset_of(about).map(|it| it.name)),
+        (Kind::Push, _) => shown.preset = Some(preset_of(about).map(|it| it.name.to_owned())),
         (Kind::Renditions, _) => {
             let renditions = &about.renditions;
-            shown["convert_audio"] = renditions.convert_audio.into();
-            shown["transcode"] = match renditions.rungs.is_empty() {
-                true => renditions.default_ladder.into(),
-                false => json!(renditions.rungs),
-            };
+            let rungs = renditions.rungs.iter().map(|it| Rung {
+                name: it.name.clone(),
+                height: it.height,
+                bitrate: it.bitrate,
+            });
+            shown.convert_audio = Some(renditions.convert_audio);
+            shown.transcode = Some(match renditions.rungs.is_empty() {
+                true => Ladder::Default(renditions.default_ladder),
+                false => Ladder::Rungs(rungs.collect()),
+            });
         }
         (Kind::Fallback, Some(Definition { slate, .. })) => {
-            shown["file"] = json!(some(&slate.file));
-            shown["image"] = json!(some(&slate.image));
-            shown["stream"] = json!(some(&slate.stream));
-            shown["seconds"] = json!(slate.seconds);
-            shown["always"] = slate.always.into();
-            shown["after_end"] = slate.after_end.into();
+            shown.file = Some(owned(&slate.file));
+            shown.image = Some(owned(&slate.image));
+            shown.stream = Some(owned(&slate.stream));
+            shown.seconds = Some(slate.seconds);
+            shown.always = Some(slate.always);
+            shown.after_end = Some(slate.after_end);
         }
         (Kind::Pull | Kind::Exchange | Kind::Conversion, _) | (Kind::Fallback, None) => {}
     }
+    shown
 }
 
 fn preset_of(about: &About) -> Option<&'static Preset> {

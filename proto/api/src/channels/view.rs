@@ -5,12 +5,13 @@ use access::issued::Hash;
 use ledger::access::{Access, Key};
 use ledger::tables::Tables;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use super::{Label, Poster, Row, Rules, Texts};
 use crate::Page;
 use crate::live::Live;
 use crate::problems::Known;
+use crate::response::{self, Channel, ChannelSummary, Channels};
+use crate::settings::Settings;
 
 /// A channel at one moment.
 pub struct View<'a> {
@@ -26,16 +27,18 @@ pub struct View<'a> {
 
 /// What viewers are shown of a channel.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct Card {
     /// Its texts.
     #[serde(flatten)]
     pub texts: Texts,
-    /// Its poster.
+    /// Null if the channel has none.
+    #[cfg_attr(test, schemars(with = "Option<response::Poster>"))]
     pub poster: Option<Poster>,
-    /// See [`Row::is_low_latency`].
+    /// The page plays by WebRTC.
     #[serde(default)]
     pub low_latency: bool,
-    /// The card is at least as new as this [revision](Role::Revision).
+    /// Changes after the other fields.
     pub revision: String,
 }
 
@@ -75,43 +78,45 @@ impl View<'_> {
 
     /// The channel in a list.
     #[must_use]
-    pub fn summary(&self, live: &Live<'_>, known: &Known) -> Value {
+    pub fn summary(&self, live: &Live<'_>, known: &Known) -> ChannelSummary {
         let (path, row) = (self.name.path(), self.row);
         let on_air = live.stream(&self.name.stream()).ok();
         let problems = known.problems.iter();
         let problems = problems.filter(|it| it.subject.stream.as_ref() == Some(&path));
-        json!({
-            "name": self.name.as_str(),
-            "stream": path,
-            "page": format!("/{path}"),
-            "title": row.texts.title,
-            "description": row.texts.description,
-            "off_air_text": row.texts.off_air_text,
-            "created": row.created,
-            "private": self.is_private(),
-            "poster": row.poster,
-            "low_latency": row.is_low_latency,
-            "record": self.record,
-            "keep_seconds": row.keep_seconds,
-            "live": on_air.is_some(),
-            "source": on_air.as_ref().map(|it| &it["source"]),
-            "viewers": on_air.as_ref().and_then(|it| it["viewers"].as_u64()).unwrap_or(0),
-            "problems": problems.map(|it| it.show()).collect::<Vec<_>>(),
-        })
+        ChannelSummary {
+            name: self.name.as_str().to_owned(),
+            page: format!("/{path}"),
+            created: row.created,
+            settings: Settings {
+                title: row.texts.title.clone(),
+                description: row.texts.description.clone(),
+                off_air_text: row.texts.off_air_text.clone(),
+                private: self.is_private(),
+                low_latency: row.is_low_latency,
+                record: self.record,
+                keep_seconds: row.keep_seconds,
+            },
+            poster: row.poster.as_ref().map(Poster::show),
+            live: on_air.is_some(),
+            viewers: on_air.as_ref().map_or(0, |it| it.viewers),
+            source: on_air.and_then(|it| it.source),
+            problems: problems.collect(),
+            stream: path,
+        }
     }
 
-    /// Adds the rest of the channel to its [summary](Self::summary). `now` is in seconds since 1970.
-    pub fn add_details(&self, shown: &mut Value, tables: &Tables, rules: Rules, now: u64) {
+    /// Adds the key, the links and the rules of the channel. `now` is in seconds since 1970.
+    pub fn add_details(&self, shown: &mut Channel, tables: &Tables, rules: Rules, now: u64) {
         let links = links(self.name, self.access).into_iter().map(|link| {
             let label = tables.get::<Label>(&link.key_name).row;
             link.show(&label.map(|it| it.text).unwrap_or_default(), now)
         });
-        shown["key_name"] = json!(stream_key(self.name, self.access, now));
-        shown["links"] = links.collect();
-        shown["destinations"] = rules.destinations.into();
-        shown["camera"] = rules.camera;
-        shown["qualities"] = rules.qualities;
-        shown["fallback"] = rules.fallback;
+        shown.key_name = stream_key(self.name, self.access, now).map(str::to_owned);
+        shown.links = links.collect();
+        shown.destinations = rules.destinations;
+        shown.camera = rules.camera;
+        shown.qualities = rules.qualities;
+        shown.fallback = rules.fallback;
     }
 
     fn key(&self, role: Role<'_>) -> Option<&Key> {
@@ -136,22 +141,27 @@ impl Link {
 
     /// The link in a response.
     #[must_use]
-    pub fn show(&self, label: &str, now: u64) -> Value {
-        json!({
-            "id": self.id,
-            "label": label,
-            "created": self.created,
-            "until": self.until,
-            "expired": self.has_expired(now),
-        })
+    pub fn show(&self, label: &str, now: u64) -> response::Link {
+        response::Link {
+            id: self.id.clone(),
+            label: label.to_owned(),
+            created: self.created,
+            until: self.until,
+            expired: self.has_expired(now),
+        }
     }
 }
 
 /// A page of the channels, in the order of their names.
-pub fn list(tables: &Tables, page: &Page, show: impl Fn(&ChannelName, &Row) -> Value) -> Value {
+pub fn list(
+    tables: &Tables,
+    page: &Page,
+    show: impl Fn(&ChannelName, &Row) -> ChannelSummary,
+) -> Channels {
     let rows = tables.rows::<Row>();
     let rows = rows.filter_map(|(name, row)| Some((name.to_owned(), (name.parse().ok()?, row))));
-    page.of("channels", rows, |_, (name, row)| show(name, row))
+    let (channels, paging) = page.of(rows, |_, (name, row)| show(name, row));
+    Channels { channels, paging }
 }
 
 /// The share links of a channel, the oldest first.

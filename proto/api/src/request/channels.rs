@@ -6,7 +6,8 @@ use model::url;
 
 use super::fields::{Body, Query};
 use super::{SECONDS_MAX, definition, invalid};
-use crate::channels::{ChannelRequest, Preset, Settings, unknown};
+use crate::channels::{ChannelRequest, Preset, unknown};
+use crate::settings::Changes;
 use crate::{Error, Request};
 
 /// Characters of a description and of the text for off air.
@@ -90,17 +91,19 @@ fn create(body: &mut Body) -> Result<Request, Error> {
     ))
 }
 
-fn settings(body: &mut Body) -> Result<Settings, Error> {
-    Ok(Settings {
+fn settings(body: &mut Body) -> Result<Changes, Error> {
+    Ok(Changes {
         title: body.title("title")?.map(|it| it.as_str().to_owned()),
         description: body.lines("description", DESCRIPTION_MAX)?,
         off_air_text: body.lines("off_air_text", OFF_AIR_TEXT_MAX)?,
-        is_low_latency: body.given_flag("low_latency")?,
-        is_private: body.given_flag("private")?,
+        low_latency: body.given_flag("low_latency")?,
+        private: body.given_flag("private")?,
         record: body.given_flag("record")?,
         keep_seconds: match body.take_null("keep_seconds") {
             true => Some(None),
-            false => body.number("keep_seconds", 0..=SECONDS_MAX)?.map(Some),
+            false => body
+                .number("keep_seconds", 0..=SECONDS_MAX)?
+                .map(|it| it.try_into().ok()),
         },
     })
 }

@@ -1,0 +1,128 @@
+//! The bodies of responses. The server writes them, and the commands read them.
+//!
+//! * A doc comment is a description in the OpenAPI document, and a type's name is that of its schema.
+//! * A field with `skip_serializing_if` is optional in the document. Every other field is required, and an `Option` is nullable.
+//! * A command may talk to a node of another release. So unknown fields are ignored, a [`Word`] may be unknown, and a missing
+//!   field has its default, unless a default would pass for a result, as an empty key would.
+//! * Only types that a command or a node reads derive `Deserialize`, which is slow to compile.
+#![allow(missing_docs, reason = "an obvious field needs no description")]
+
+mod apps;
+mod audience;
+mod backup;
+mod channels;
+mod cluster;
+mod jobs;
+mod keys;
+mod live;
+mod node;
+mod objects;
+mod problems;
+mod recordings;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+pub use self::apps::*;
+pub use self::audience::*;
+pub use self::backup::*;
+pub use self::channels::*;
+pub use self::cluster::*;
+pub use self::jobs::*;
+pub use self::keys::*;
+pub use self::live::*;
+pub use self::node::*;
+pub use self::objects::*;
+pub use self::problems::*;
+pub use self::recordings::*;
+use crate::word::{Word, words};
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Done {}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(rename = "Error"))]
+pub struct ErrorBody {
+    pub error: ErrorDetails,
+    /// Of a kick that has not reached the other edges: how many clients of this edge were disconnected.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub closed: Option<usize>,
+    /// Beside `closed`: why the other edges were not told.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct ErrorDetails {
+    pub code: Word<ErrorCode>,
+    /// For people.
+    pub message: String,
+    /// The request would succeed with `confirm_host`, which allows this host.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirm_host: Option<String>,
+}
+
+words! {
+    pub enum ErrorCode {
+        Invalid = "invalid",
+        Unauthorized = "unauthorized",
+        Forbidden = "forbidden",
+        NotFound = "not_found",
+        MethodNotAllowed = "method_not_allowed",
+        Refused = "refused",
+        TooManyRequests = "too_many_requests",
+        Unavailable = "unavailable",
+    }
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Paging {
+    /// `after` for the next page; null on the last one.
+    pub next: Option<String>,
+    pub total: usize,
+}
+
+/// Bytes that are a text in Base64 in JSON.
+#[derive(Clone, Debug)]
+#[cfg_attr(
+    test,
+    derive(schemars::JsonSchema),
+    schemars(with = "String", inline, description = "")
+)]
+pub struct Base64(pub Vec<u8>);
+
+impl ErrorBody {
+    #[must_use]
+    pub fn new(code: ErrorCode, message: String) -> Self {
+        let error = ErrorDetails {
+            code: code.into(),
+            message,
+            confirm_host: None,
+        };
+        Self {
+            error,
+            closed: None,
+            why: None,
+        }
+    }
+}
+
+impl Serialize for Base64 {
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(&STANDARD.encode(&self.0))
+    }
+}
+
+impl<'de> Deserialize<'de> for Base64 {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let bytes = STANDARD.decode(String::deserialize(from)?);
+        bytes.map(Self).map_err(D::Error::custom)
+    }
+}

@@ -1,0 +1,88 @@
+//! The rules for jobs, and their jobs.
+
+pub use ::jobs::Kind as RuleKind;
+use serde::{Deserialize, Serialize};
+
+use super::{Problems, SrtLink};
+use crate::word::{Word, words};
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Rules {
+    pub rules: Vec<Rule>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Rule {
+    pub name: String,
+    pub kind: Word<RuleKind>,
+    pub streams: String,
+    /// Scheme and host of its URL.
+    pub target: Option<String>,
+    pub on_demand: bool,
+    /// The rule is in the configuration of an edge, and cannot be removed here.
+    pub configured: bool,
+    /// The rule is a push from a backup, and has no jobs until it is restarted.
+    pub paused: bool,
+    pub jobs: Vec<Job>,
+}
+
+words!(impl RuleKind {
+    Push = "push",
+    Pull = "pull",
+    Renditions = "renditions",
+    Exchange = "exchange",
+    Fallback = "fallback",
+    Conversion = "conversion",
+});
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Job {
+    pub stream: String,
+    /// The worker of the job.
+    pub edge: Option<String>,
+    pub state: Word<JobState>,
+    pub problems: Problems,
+    /// When that state began; 0 without a worker.
+    pub since: u64,
+    pub failures: u64,
+    pub bytes: u64,
+    /// How often a slow destination has missed frames.
+    pub skips: u64,
+    /// How far renditions are behind their source.
+    pub lag_ms: u64,
+    pub srt: Option<SrtLink>,
+    /// The last failure, also if the job runs again.
+    pub error: Option<JobError>,
+}
+
+words! {
+    pub enum JobState {
+        Idle = "idle",
+        Connecting = "connecting",
+        Running = "running",
+        Stalled = "stalled",
+        Waiting = "waiting",
+    }
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct JobError {
+    pub code: String,
+    pub message: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct AddedRule {
+    /// The name of the rule.
+    pub name: String,
+}

@@ -1,0 +1,122 @@
+//! Recordings, their sessions and their segments.
+
+use serde::{Deserialize, Serialize};
+
+use super::Paging;
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Recordings {
+    pub recordings: Vec<RecordingSummary>,
+    #[serde(flatten)]
+    pub paging: Paging,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct RecordingSummary {
+    pub stream: String,
+    /// Seconds since 1970.
+    pub began: u64,
+    pub seconds: u64,
+    pub bytes: u64,
+    /// The stream is being recorded now.
+    pub recording: bool,
+    /// Present if it is an import that still runs, or was interrupted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub importing: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Recording {
+    #[serde(flatten)]
+    pub summary: RecordingSummary,
+    /// The oldest first.
+    pub sessions: Vec<Session>,
+    /// Nodes that have not answered. What only they know is missing.
+    pub silent: Vec<String>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct RecordingState {
+    pub live: bool,
+    pub recording: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Deleted {
+    /// How many it had.
+    pub segments: u64,
+}
+
+/// One publish, or several with short pauses between them.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Session {
+    /// Add `?publish=ID` to an address of the recording to get this session alone.
+    pub id: u64,
+    /// The IDs of its publishes. Each names the whole session.
+    pub publishes: Vec<u64>,
+    pub title: Option<String>,
+    /// Viewers get nothing of it.
+    pub hidden: bool,
+    /// Seconds since 1970.
+    pub began: u64,
+    pub seconds: u64,
+    pub bytes: u64,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct SessionSegments {
+    #[serde(flatten)]
+    pub session: Session,
+    #[serde(flatten)]
+    pub segments: Segments,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Segments {
+    /// The names of the segments, in order.
+    pub segments: Vec<String>,
+    /// More will follow.
+    pub recording: bool,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct StoppedSession {
+    /// An ID of the session.
+    pub id: u64,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct Ticket {
+    pub ticket: String,
+    /// Seconds since 1970.
+    pub until: u64,
+    /// The path and query of the player page at an edge.
+    pub page: String,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct StoredSegment {
+    /// Origins that have stored it.
+    pub copies: usize,
+}

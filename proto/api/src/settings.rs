@@ -1,0 +1,102 @@
+//! The plain settings of a channel: as responses show them, and as requests change them.
+//!
+//! The doc comments of the fields are descriptions in the OpenAPI document. This module uses nothing else of its crate.
+
+use recording::sessions::Title;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::Value;
+
+/// Characters of a description.
+const DESCRIPTION_MAX: usize = 2_000;
+
+/// Characters of the text for off air.
+const OFF_AIR_TEXT_MAX: usize = 500;
+
+/// The settings of a channel.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Settings {
+    /// One line.
+    pub title: String,
+    /// Several lines.
+    pub description: String,
+    /// Shown while nobody publishes.
+    pub off_air_text: String,
+    /// Viewers need a link.
+    pub private: bool,
+    /// The page plays by WebRTC.
+    pub low_latency: bool,
+    /// Broadcasts are recorded.
+    pub record: bool,
+    /// The age at which recording segments are removed. 0 keeps them; null leaves it to the configuration.
+    pub keep_seconds: Option<u64>,
+}
+
+/// A setting that is absent stays as it is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Changes {
+    /// One line of at most 200 characters.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "line")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    pub title: Option<String>,
+    /// At most 2,000 characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "lines::<_, DESCRIPTION_MAX>")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    pub description: Option<String>,
+    /// Shown while nobody publishes. At most 500 characters.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "lines::<_, OFF_AIR_TEXT_MAX>")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    pub off_air_text: Option<String>,
+    /// Viewers need a link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub private: Option<bool>,
+    /// The page plays by WebRTC.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub low_latency: Option<bool>,
+    /// As `POST /recordings/{stream}`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub record: Option<bool>,
+    /// The age at which recording segments are removed. 0 keeps them; null leaves it to the configuration.
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "seconds")]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    pub keep_seconds: Option<Option<u32>>,
+}
+
+/// Reads a field with one line of text. `null` is the empty text.
+///
+/// # Errors
+/// The message says what is expected, and does not quote the value.
+pub fn line<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D::Error> {
+    let text = text_or_null(&Value::deserialize(from)?).map(str::parse::<Title>);
+    let title = text.ok_or_else(|| D::Error::custom("expected a text, or null"))?;
+    Ok(Some(title.map_err(D::Error::custom)?.as_str().to_owned()))
+}
+
+/// Reads a field with several lines and at most `MAX` characters. `null` is the empty text.
+fn lines<'de, D: Deserializer<'de>, const MAX: usize>(from: D) -> Result<Option<String>, D::Error> {
+    let text = text_or_null(&Value::deserialize(from)?).map(|it| it.trim().replace("\r\n", "\n"));
+    let is_control = |it: char| it.is_control() && !"\n\t".contains(it);
+    match text.filter(|it| !it.contains(is_control) && it.chars().count() <= MAX) {
+        Some(text) => Ok(Some(text)),
+        None => Err(D::Error::custom(format_args!(
+            "expected a text of at most {MAX} characters, without control characters"
+        ))),
+    }
+}
+
+/// Reads a field in which `null` differs from absence.
+fn seconds<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Option<u32>>, D::Error> {
+    let seconds = Option::deserialize(&Value::deserialize(from)?).map(Some);
+    let most = u32::MAX;
+    seconds.map_err(|_| D::Error::custom(format_args!("expected a whole number from 0 to {most}")))
+}
+
+fn text_or_null(value: &Value) -> Option<&str> {
+    value.as_str().or(value.is_null().then_some(""))
+}
