@@ -8,13 +8,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use http::Method;
-use model::url::encode;
-use node::admin::bodies;
-use serde_json::{Value, json};
+use api::input::{Files, LogQuery, NoFields};
+use api::response::{Applications, Deployment, Instance, Log, LogLine, Reloaded};
+use api::routes;
+use serde_json::json;
 
-use crate::json::items;
-use crate::operate::Admin;
+use crate::operate::{Admin, Answer, Listed};
 use crate::remote::warn;
 use cli_exit::{self as exit, Failure};
 
@@ -96,8 +95,8 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 async fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::List { admin } => {
-            let answer = admin.api(Method::GET, "/apps", None).await?;
-            admin.print(&answer, &table(&answer))
+            let answer = admin.ask(routes::ListApplications {}).await?;
+            admin.print(&answer.json, &table(&answer))
         }
         Command::Import(flags) => import::run(flags).await,
         Command::Check {
@@ -117,7 +116,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Reload { app, admin } => {
             let answer = reload(app, admin).await?;
-            admin.print(&answer, &restarted(app, &answer))
+            admin.print(&answer.json, &restarted(app, &answer))
         }
         Command::Deploy {
             folder,
@@ -129,72 +128,69 @@ async fn run(command: &Command) -> Result<(), Failure> {
                 true => folder::read_archive(std::io::stdin().lock(), name.as_deref())?,
                 false => folder::read(folder, name.as_deref())?,
             };
-            let body = bodies::deployment(&files).map_err(|why| Failure::Usage(why.to_string()))?;
-            change(&name, Some(body), *reload, admin).await
+            let body = Files::of_bytes(&files).map_err(|why| Failure::Usage(why.to_string()))?;
+            let route = routes::DeployApplication {
+                name: name.clone(),
+                body,
+            };
+            let deployed = admin.ask_within(DEPLOY_PATIENCE, route).await?;
+            finish(&name, deployed, *reload, admin).await
         }
-        Command::Rollback { app, reload, admin } => change(app, None, *reload, admin).await,
+        Command::Rollback { app, reload, admin } => {
+            let route = routes::RollBackApplication {
+                name: app.clone(),
+                body: NoFields {},
+            };
+            let deployed = admin.ask_within(DEPLOY_PATIENCE, route).await?;
+            finish(app, deployed, *reload, admin).await
+        }
         Command::Log { app, follow, admin } => log(app.as_deref(), *follow, admin).await,
     }
 }
 
 async fn log(app: Option<&str>, follow: bool, admin: &Admin) -> Result<(), Failure> {
-    let mut before = Value::Null;
+    let (mut after, mut warned) = (None, Vec::new());
     loop {
-        let after = encode(before["next"].as_str().unwrap_or_default());
-        let answer = admin
-            .api(Method::GET, &format!("/apps/log?after={after}"), None)
-            .await?;
-        let is_new = |origin: &&Value| items(&before["silent"]).all(|it| it != *origin);
-        for origin in items(&answer["silent"])
-            .filter(is_new)
-            .filter_map(Value::as_str)
-        {
+        let query = LogQuery { after };
+        let answer = admin.ask(routes::GetLog { query }).await?;
+        let listed = |it: Log| Listed::new(it.lines, Some(it.next), it.silent);
+        let mut log = answer.into_list("lines", listed);
+        for origin in log.silent.iter().filter(|it| !warned.contains(*it)) {
             warn(&format!("{origin} does not answer: its lines are missing"));
         }
-        let lines: Vec<_> = items(&answer["lines"])
-            .filter(|line| app.is_none_or(|app| is_of(app, line)))
-            .collect();
-        if !(follow && lines.is_empty()) {
-            let text: String = lines.iter().copied().map(show).collect();
-            let silent: Vec<_> = items(&answer["silent"]).collect();
-            admin.print(&json!({ "lines": lines, "silent": silent }), &text)?;
+        log.items
+            .retain(|line| app.is_none_or(|app| is_of(app, line)));
+        if !(follow && log.items.is_empty()) {
+            let text: String = log.items.iter().map(|it| show(it)).collect();
+            admin.print(&json!({"lines": log.items, "silent": log.silent}), &text)?;
         }
         if !follow {
             return Ok(());
         }
-        before = answer;
+        (after, warned) = (log.next, log.silent);
         tokio::time::sleep(EVERY).await;
     }
 }
 
-async fn reload(app: &str, admin: &Admin) -> Result<Value, Failure> {
-    let target = format!("/apps/{}/reload", encode(app));
-    admin.api(Method::POST, &target, None).await
+async fn reload(app: &str, admin: &Admin) -> Result<Answer<Reloaded>, Failure> {
+    let name = app.to_owned();
+    admin.ask(routes::ReloadApplication { name }).await
 }
 
-fn restarted(app: &str, answer: &Value) -> String {
-    let count = answer["instances"].as_u64().unwrap_or_default();
+fn restarted(app: &str, answer: &Reloaded) -> String {
+    let count = answer.instances;
     let instances = if count == 1 { "instance" } else { "instances" };
     format!("{app}: {count} {instances} started again\n")
 }
 
-/// Puts another version of an application in force: a deployment, or without one the version before.
-async fn change(
+/// Prints the result of a deployment or a rollback, and reloads the application if that is wanted.
+async fn finish(
     app: &str,
-    deployment: Option<Value>,
+    mut answer: Answer<Deployment>,
     is_reloaded: bool,
     admin: &Admin,
 ) -> Result<(), Failure> {
-    let action = if deployment.is_some() {
-        "deploy"
-    } else {
-        "rollback"
-    };
-    let target = format!("/apps/{}/{action}", encode(app));
-    let mut answer = admin
-        .api_within(DEPLOY_PATIENCE, Method::POST, &target, deployment)
-        .await?;
-    let deployed = answer["version"].as_str().filter(|it| !it.is_empty());
+    let deployed = Some(&answer.version).filter(|it| !it.is_empty());
     if deployed.is_none() {
         warn(&format!(
             "{app} has no deployed version now, and so no script unless apps.folder has one. Another rollback undoes this"
@@ -204,17 +200,12 @@ async fn change(
         None => "the version in apps.folder".to_owned(),
         Some(version) => format!("version {version}"),
     };
-    let names = |list: &str| {
-        let names = answer[list].as_array().map_or(&[][..], Vec::as_slice);
-        let names: Vec<&str> = names.iter().filter_map(Value::as_str).collect();
-        names.join(", ")
-    };
-    let (origins, without) = (names("origins"), names("without"));
+    let (origins, without) = (answer.origins.join(", "), answer.without.join(", "));
     let mut text = format!("{app}: {version} is at {origins}\n");
     if !without.is_empty() {
         text += &format!("{app}: not at {without}, which may be of an earlier release\n");
     }
-    let silent = names("silent");
+    let silent = answer.silent.join(", ");
     if !silent.is_empty() {
         text += &format!(
             "{app}: no answer from {silent}; an origin gets the version when it returns\n"
@@ -222,70 +213,61 @@ async fn change(
     }
     if !is_reloaded {
         text += &format!("instances that run change with: selvage app reload {app}\n");
-        return admin.print(&answer, &text);
+        return admin.print(&answer.json, &text);
     }
     // The new version is in force even if the reload fails.
     let reloaded = reload(app, admin).await;
     if let Ok(reloaded) = &reloaded {
-        answer["instances"] = reloaded["instances"].clone();
+        answer.add("instances", reloaded.instances);
         text += &restarted(app, reloaded);
     }
-    admin.print(&answer, &text)?;
+    admin.print(&answer.json, &text)?;
     reloaded.map(drop)
 }
 
 /// Whether a line is of an application, or of an instance.
-fn is_of(app: &str, line: &Value) -> bool {
-    let instance = line["instance"].as_str().unwrap_or_default();
-    let rest = instance.strip_prefix(app.trim_end_matches('/'));
+fn is_of(app: &str, line: &LogLine) -> bool {
+    let rest = line.instance.strip_prefix(app.trim_end_matches('/'));
     rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
 /// A line of the log. Control characters of scripts do not reach the terminal.
-fn show(line: &Value) -> String {
-    let text = line["text"].as_str().unwrap_or_default();
-    let text: String = text
-        .chars()
-        .map(|c| if c.is_control() { ' ' } else { c })
-        .collect();
-    let seconds = line["at_ms"].as_u64().unwrap_or_default() / 1000 % 86_400;
+fn show(line: &LogLine) -> String {
+    let text = line.text.replace(char::is_control, " ");
+    let seconds = line.at_ms / 1000 % 86_400;
     let (hours, minutes) = (seconds / 3600, seconds / 60 % 60);
-    let instance = line["instance"].as_str().unwrap_or_default();
-    let mark = match line["failure"].as_bool() {
-        Some(true) => "error: ",
-        Some(false) | None => "",
-    };
+    let instance = &line.instance;
+    let mark = if line.failure { "error: " } else { "" };
     format!(
         "{hours:02}:{minutes:02}:{:02} {instance} {mark}{text}\n",
         seconds % 60
     )
 }
 
-fn table(answer: &Value) -> String {
-    let apps = answer["applications"].as_array();
-    let apps = apps.map_or(&[][..], Vec::as_slice);
+fn table(answer: &Applications) -> String {
     let mut text = String::new();
-    if apps.is_empty() {
+    if answer.applications.is_empty() {
         text.push_str("no application has a script\n");
     }
-    for app in apps {
-        let name = app["name"].as_str().unwrap_or_default();
-        match app["version"].as_str() {
+    for app in &answer.applications {
+        let name = &app.name;
+        match &app.version {
             Some(version) => text.push_str(&format!("{name}, version {version}\n")),
             None => text.push_str(&format!("{name}\n")),
         }
-        if let Some(error) = app["failure"]["error"].as_str() {
-            text.push_str(&format!("  error: {error}\n"));
+        if let Some(failure) = &app.failure {
+            text.push_str(&format!("  error: {}\n", failure.error));
         }
-        for instance in app["instances"].as_array().map_or(&[][..], Vec::as_slice) {
-            let field = |name: &str| instance[name].as_str().unwrap_or_default().to_owned();
-            let clients = instance["clients"].as_u64().unwrap_or_default();
-            let (instance, origin) = (field("name"), field("origin"));
-            text.push_str(&format!("  {instance}: {clients} clients, at {origin}\n"));
+        for Instance {
+            name,
+            origin,
+            clients,
+        } in &app.instances
+        {
+            text.push_str(&format!("  {name}: {clients} clients, at {origin}\n"));
         }
     }
-    let silent = answer["silent"].as_array().into_iter().flatten();
-    for origin in silent.filter_map(Value::as_str) {
+    for origin in &answer.silent {
         text.push_str(&format!(
             "{origin} does not answer: its instances are missing\n"
         ));

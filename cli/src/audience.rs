@@ -3,15 +3,14 @@
 use std::process::ExitCode;
 use std::time::Duration;
 
-use bytes::Bytes;
-use http::Method;
-use model::url;
-use serde_json::Value;
+use api::input::{BroadcastId, BroadcastsQuery, Choice, Format, FormatQuery, PageQuery, Text};
+use api::response::{Broadcast, BroadcastSamples};
+use api::routes::{GetBroadcast, ListBroadcasts};
+use api::{ApiCall, Route as _};
 
 use crate::columns::{table, text};
 use crate::inspect::cells;
-use crate::json::items;
-use crate::operate::Admin;
+use crate::operate::{Admin, Listed};
 use cli_exit::{self as exit, Failure};
 
 /// How long the server may take for a CSV file.
@@ -30,7 +29,7 @@ pub(crate) struct Flags {
 pub(crate) struct Options {
     /// Show one broadcast by protocol, by quality and over time: an ID from the list, or latest.
     #[arg(long, value_name = "ID", value_parser = broadcast_id)]
-    broadcast: Option<String>,
+    broadcast: Option<BroadcastId>,
     /// Print CSV for spreadsheets.
     #[arg(long, conflicts_with = "json")]
     csv: bool,
@@ -38,10 +37,9 @@ pub(crate) struct Options {
     admin: Admin,
 }
 
-fn broadcast_id(text: &str) -> Result<String, &'static str> {
-    let is_id = text == "latest" || text.parse::<u64>().is_ok();
-    let id = is_id.then(|| text.to_owned());
-    id.ok_or("expected latest, or an ID from the list")
+fn broadcast_id(text: &str) -> Result<BroadcastId, &'static str> {
+    text.parse()
+        .map_err(|_| "expected latest, or an ID from the list")
 }
 
 /// Runs `selvage audience`.
@@ -56,98 +54,94 @@ pub(crate) async fn run(stream: Option<&str>, options: &Options) -> Result<(), F
         csv,
         admin,
     } = options;
-    let filter = stream.map(|it| format!("stream={}", url::encode(it)));
-    let target = match (broadcast, filter) {
-        (Some(id), Some(filter)) => format!("/audience/{id}?{filter}"),
-        (None, filter) => format!("/audience?{}", filter.unwrap_or_default()),
-        (Some(_), None) => {
-            let why =
-                "--broadcast needs a stream, as in: selvage audience live/a --broadcast latest";
-            return Err(Failure::Usage(why.to_owned()));
+    let format = || FormatQuery {
+        format: csv.then_some(Choice(Format::Csv)),
+    };
+    if let Some(id) = *broadcast {
+        let why = "--broadcast needs a stream, as in: selvage audience live/a --broadcast latest";
+        let stream = stream.ok_or_else(|| Failure::Usage(why.to_owned()))?;
+        let route = GetBroadcast {
+            id,
+            query: (stream.into(), format()),
+        };
+        if *csv {
+            return print_csv(route.call(), admin).await;
+        }
+        let broadcast = admin.ask(route).await?;
+        return admin.print(&broadcast.json, &details(&broadcast));
+    }
+    let route = |page| {
+        let stream = stream.map(Text::from);
+        ListBroadcasts {
+            query: (BroadcastsQuery { stream }, format(), page),
         }
     };
     if *csv {
-        let target = format!("{target}&format=csv");
-        let reply = admin.call(CSV_TIMEOUT, Method::GET, &target, Bytes::new());
-        let reply = reply.await?;
-        if reply.status != 200 {
-            reply.value().map_err(Failure::Unhealthy)?;
-        }
-        return exit::print(&String::from_utf8_lossy(&reply.body));
+        return print_csv(route(PageQuery::default()).call(), admin).await;
     }
-    if broadcast.is_some() {
-        let broadcast = admin.api(Method::GET, &target, None).await?;
-        return admin.print(&broadcast, &details(&broadcast));
-    }
-    let (mut all, mut after) = (Vec::new(), Some(String::new()));
-    while let Some(position) = after {
-        let target = format!("{target}&limit=1000&after={}", url::encode(&position));
-        let page = admin.api(Method::GET, &target, None).await?;
-        all.extend(items(&page["broadcasts"]).cloned());
-        after = page["next"].as_str().map(str::to_owned);
-    }
-    let shown = totals(&all);
+    let all = admin.all_pages(
+        |after| route(PageQuery::longest(after)),
+        "broadcasts",
+        |it| Listed::new(it.broadcasts, it.paging.next, Vec::new()),
+    );
+    let all = all.await?.items;
+    let shown = totals(all.iter().map(|it| &it.typed));
     admin.print(&serde_json::json!({ "broadcasts": all }), &shown)
 }
 
-fn totals(broadcasts: &[Value]) -> String {
+async fn print_csv(call: ApiCall, admin: &Admin) -> Result<(), Failure> {
+    let reply = admin.call(CSV_TIMEOUT, call).await?;
+    let table = reply.success().map_err(Failure::Unhealthy)?;
+    exit::print(&String::from_utf8_lossy(table))
+}
+
+fn totals<'a>(broadcasts: impl IntoIterator<Item = &'a Broadcast>) -> String {
     let mut rows = vec![cells([
         "STREAM", "ID", "BEGAN", "TIME", "STATE", "PEAK", "AVERAGE", "HOURS",
     ])];
-    rows.extend(broadcasts.iter().map(|it| {
-        let seconds = it["seconds"].as_u64().unwrap_or_default();
-        let state = if it["live"] == true { "live" } else { "ended" };
+    rows.extend(broadcasts.into_iter().map(|it| {
+        let (hours, minutes) = (it.seconds / 3_600, it.seconds / 60 % 60);
+        let state = if it.live { "live" } else { "ended" };
         vec![
-            text(&it["stream"]),
-            text(&it["id"]),
-            date(&it["began"]),
-            format!(
-                "{}:{:02}:{:02}",
-                seconds / 3_600,
-                seconds / 60 % 60,
-                seconds % 60
-            ),
+            text(&it.stream),
+            it.id.to_string(),
+            date(it.began),
+            format!("{hours}:{minutes:02}:{:02}", it.seconds % 60),
             state.to_owned(),
-            text(&it["peak"]),
-            decimal(&it["average"], 1),
-            decimal(&it["hours_watched"], 2),
+            it.peak.to_string(),
+            format!("{:.1}", it.average),
+            format!("{:.2}", it.hours_watched),
         ]
     }));
     table(&rows)
 }
 
-fn details(broadcast: &Value) -> String {
-    let mut tables = vec![totals(std::slice::from_ref(broadcast))];
-    for (field, head) in [("by_protocol", "PROTOCOL"), ("by_quality", "QUALITY")] {
+fn details(
+    BroadcastSamples {
+        broadcast, samples, ..
+    }: &BroadcastSamples,
+) -> String {
+    let mut tables = vec![totals([broadcast])];
+    for (shares, head) in [
+        (&broadcast.by_protocol, "PROTOCOL"),
+        (&broadcast.by_quality, "QUALITY"),
+    ] {
         let mut rows = vec![cells([head, "PEAK", "HOURS"])];
-        for (name, it) in broadcast[field].as_object().into_iter().flatten() {
-            let name = text(&name.as_str().into());
-            rows.push(vec![
-                name,
-                text(&it["peak"]),
-                decimal(&it["hours_watched"], 2),
-            ]);
+        for (name, it) in &shares.0 {
+            let hours = format!("{:.2}", it.hours_watched);
+            rows.push(vec![text(name), it.peak.to_string(), hours]);
         }
         tables.extend((rows.len() > 1).then(|| table(&rows)));
     }
     let mut rows = vec![cells(["FROM", "VIEWERS", "PEAK"])];
-    let row = |it: &Value| {
-        vec![
-            date(&it["at"]),
-            decimal(&it["viewers"], 1),
-            text(&it["peak"]),
-        ]
-    };
-    rows.extend(items(&broadcast["samples"]).map(row));
+    for it in samples {
+        let viewers = format!("{:.1}", it.viewers);
+        rows.push(vec![date(it.at), viewers, it.peak.to_string()]);
+    }
     tables.push(table(&rows));
     tables.join("\n")
 }
 
-fn date(seconds: &Value) -> String {
-    let time = Duration::from_secs(seconds.as_u64().unwrap_or_default());
-    model::date::rfc3339(time).replace(".000Z", "Z")
-}
-
-fn decimal(value: &Value, digits: usize) -> String {
-    format!("{:.digits$}", value.as_f64().unwrap_or_default())
+fn date(seconds: u64) -> String {
+    model::date::rfc3339(Duration::from_secs(seconds)).replace(".000Z", "Z")
 }

@@ -15,7 +15,9 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 
-use api::Backup;
+use api::input::StateQuery;
+use api::response::Snapshot;
+use api::routes::{GetState, TakeSnapshot};
 use archive::{Base, Id, Manifest, Name, Omissions};
 use serde_json::{Value, json};
 
@@ -25,7 +27,6 @@ use self::output::Output;
 use self::source::Source;
 use self::stored::{Bases, Stored};
 use crate::columns::text;
-use crate::json::items;
 use crate::operate::Admin;
 use cli_exit::{self as exit, Failure};
 
@@ -148,20 +149,20 @@ impl Run<'_> {
             }
             media.copy_stored(self).await?;
         }
-        let snapshot = self.source.ask(&Backup::Begin).await?;
+        let snapshot = self.source.ask(TakeSnapshot {}).await?;
         let time = node::clock::since_1970().as_secs();
         self.copy_state(&snapshot).await?;
         if !flags.no_media {
             media.complete(self).await?;
         }
-        files::copy(self, &texts(&snapshot["origins"])).await?;
+        files::copy(self, &snapshot.origins).await?;
         if let Some(token) = flags.admin.accepted_token() {
             self.output
                 .add(Name::Token, token.expose().as_bytes())
                 .await?;
         }
         let mut manifest = Manifest {
-            version: text(&snapshot["version"]),
+            version: text(&snapshot.version),
             time,
             has_media: !flags.no_media,
             bases,
@@ -217,16 +218,15 @@ impl Run<'_> {
         }
     }
 
-    async fn copy_state(&mut self, snapshot: &Value) -> Result<(), Failure> {
-        let field = |name: &str| snapshot[name].as_str().unwrap_or_default().to_owned();
+    async fn copy_state(&mut self, snapshot: &Snapshot) -> Result<(), Failure> {
         for part in 0.. {
-            let (origin, id) = (field("origin"), field("id"));
-            let read = self
-                .source
-                .part(&Backup::State { origin, id, part })
+            let (origin, id) = (snapshot.origin.as_str().into(), snapshot.id.as_str().into());
+            let query = StateQuery { origin, id, part };
+            let read = self.source.ask(GetState { query }).await?;
+            self.output
+                .add(Name::State(part.into()), &read.data.0)
                 .await?;
-            self.output.add(Name::State(part), &read.data).await?;
-            if read.is_last {
+            if read.last {
                 break;
             }
         }
@@ -266,24 +266,17 @@ impl Report {
             false => "without media".to_owned(),
         };
         let mut lines = format!("wrote {name}: {:.1} MB, {media}\n", bytes as f64 / 1e6);
-        for (label, field) in [
-            ("needs", "bases"),
-            ("warning", "warnings"),
-            ("missing", "missing"),
-        ] {
-            lines += &labelled(label, &answer[field]);
-        }
+        lines += &labelled("needs", bases);
+        lines += &labelled("warning", &self.warnings);
+        lines += &labelled("missing", &manifest.missing.first);
         (answer, lines)
     }
 }
 
 /// A line for each text of a list.
-pub(crate) fn labelled(label: &str, list: &Value) -> String {
-    let lines = items(list).map(|it| format!("{label}: {}\n", text(it)));
+pub(crate) fn labelled<'a>(label: &str, list: impl IntoIterator<Item = &'a String>) -> String {
+    let lines = list
+        .into_iter()
+        .map(|it| format!("{label}: {}\n", text(it)));
     lines.collect()
-}
-
-fn texts(list: &Value) -> Vec<String> {
-    let texts = items(list).filter_map(Value::as_str);
-    texts.map(str::to_owned).collect()
 }

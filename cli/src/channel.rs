@@ -7,13 +7,20 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use api::channels::ChannelName;
-use http::Method;
+use api::input::{
+    DeleteChannelQuery, FallbackOptions, NewChannel, NewStreamKey, NoFields, PageQuery,
+    PullOptions, RenditionOptions,
+};
+use api::response::{Channel, Done};
+use api::settings::Changes;
+use api::{Route, routes};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use self::parts::{Destination, Link, One, Poster};
 use self::show::Site;
 use crate::jobs;
-use crate::operate::{Admin, seconds, time};
+use crate::operate::{Admin, Answer, Listed, seconds, time};
 use cli_exit::{self as exit, Failure};
 
 /// A change of a channel is several entries of the Raft log, and each entry waits for all edges.
@@ -120,8 +127,12 @@ pub(crate) struct Change {
     no_record: bool,
     /// How long recordings are kept: a time such as 90d (m is minutes), forever, or default for record.max_age.
     #[arg(long, value_name = "TIME", value_parser = keep)]
-    keep: Option<Value>,
+    keep: Option<Keep>,
 }
+
+/// The value of `keep_seconds`.
+#[derive(Clone, Copy, Debug)]
+struct Keep(Option<u32>);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -136,41 +147,107 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 async fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::New(change) => {
-            let (Named { name, admin }, mut body) = (&change.channel, change.body());
-            body["name"] = name.as_str().into();
-            let created = admin.api_within(TIMEOUT, Method::POST, "/channels", Some(body));
-            change.channel.describe(&created.await?).await
+            let (channel, name) = (&change.channel, change.channel.name.as_str().into());
+            let body = (NewChannel { name }, change.changes());
+            let created = channel.ask(|_| routes::CreateChannel { body }).await?;
+            channel
+                .describe(&created.json, &created.channel, created.key.as_deref())
+                .await
         }
         Command::List(flags) => {
-            let all = flags.admin.all_pages("channels", "limit=1000").await?;
-            let shown = json!({"channels": all["channels"]});
-            flags.admin.print(&shown, &show::list(&all["channels"]))
+            let route = |after| routes::ListChannels {
+                query: PageQuery::longest(after),
+            };
+            let all = flags.admin.all_pages(route, "channels", |it| {
+                Listed::new(it.channels, it.paging.next, Vec::new())
+            });
+            let all = all.await?.items;
+            flags
+                .admin
+                .print(&json!({ "channels": all }), &show::list(&all))
         }
-        Command::Show(channel) => channel.describe(&channel.get().await?).await,
+        Command::Show(channel) => {
+            let shown = channel.ask(|name| routes::GetChannel { name }).await?;
+            channel.describe(&shown.json, &shown, None).await
+        }
         Command::Set(change) => {
-            let changed = change.channel.post("", change.body()).await?;
-            change.channel.describe(&changed).await
+            let (channel, body) = (&change.channel, change.changes());
+            let changed = channel
+                .ask(|name| routes::ChangeChannel { name, body })
+                .await?;
+            channel.describe(&changed.json, &changed, None).await
         }
         Command::Delete {
             channel,
             delete_recording,
         } => {
-            let query = format!("?delete_recording={delete_recording}");
-            channel.remove(&query, "the channel").await
+            let query = DeleteChannelQuery {
+                delete_recording: *delete_recording,
+            };
+            channel
+                .remove(|name| routes::DeleteChannel { name, query }, "the channel")
+                .await
         }
         Command::Key { channel, grace } => {
-            let grace = seconds(grace.unwrap_or_default());
-            let answer = channel.post("/key", json!({ "grace": grace })).await?;
-            let key = answer["key"].as_str().unwrap_or_default();
-            channel.admin.print(&answer, &format!("{key}\n"))
+            let body = NewStreamKey {
+                grace: grace.map(seconds),
+            };
+            let issued = channel
+                .ask(|name| routes::ReplaceChannelKey { name, body })
+                .await?;
+            channel
+                .admin
+                .print(&issued.json, &format!("{}\n", issued.key))
         }
         Command::Poster(command) => command.run().await,
         Command::Link(command) => command.run().await,
-        Command::Preview(channel) => channel.issue("/preview", json!({})).await,
+        Command::Preview(channel) => {
+            let body = NoFields {};
+            let issued = channel
+                .ask(|name| routes::IssuePreview { name, body })
+                .await?;
+            channel.print_url(&issued.page.clone(), issued).await
+        }
         Command::Destination(command) => command.run().await,
-        Command::Camera(command) => command.run("camera").await,
-        Command::Qualities(command) => command.run("qualities").await,
-        Command::Fallback(command) => command.run("fallback").await,
+        Command::Camera(command) => {
+            let set = |name, options| routes::SetChannelCamera {
+                name,
+                body: PullOptions(options),
+            };
+            command
+                .run(
+                    set,
+                    |name| routes::RemoveChannelCamera { name },
+                    "the camera",
+                )
+                .await
+        }
+        Command::Qualities(command) => {
+            let set = |name, options| routes::SetChannelQualities {
+                name,
+                body: RenditionOptions(options),
+            };
+            command
+                .run(
+                    set,
+                    |name| routes::RemoveChannelQualities { name },
+                    "the qualities",
+                )
+                .await
+        }
+        Command::Fallback(command) => {
+            let set = |name, options| routes::SetChannelFallback {
+                name,
+                body: FallbackOptions(options),
+            };
+            command
+                .run(
+                    set,
+                    |name| routes::RemoveChannelFallback { name },
+                    "the fallback",
+                )
+                .await
+        }
         Command::Audience { name, options } => {
             crate::audience::run(Some(&name.path()), options).await
         }
@@ -181,69 +258,60 @@ async fn run(command: &Command) -> Result<(), Failure> {
 }
 
 impl Named {
-    /// `rest` follows the channel's path in the API.
-    fn target(&self, rest: &str) -> String {
-        format!("/channels/{}{rest}", self.name)
+    /// `route` gets the name of the channel.
+    async fn ask<R>(
+        &self,
+        route: impl FnOnce(ChannelName) -> R,
+    ) -> Result<Answer<R::Response>, Failure>
+    where
+        R: Route<Response: DeserializeOwned>,
+    {
+        self.admin
+            .ask_within(TIMEOUT, route(self.name.clone()))
+            .await
     }
 
-    async fn ask(&self, method: Method, rest: &str, body: Option<Value>) -> Result<Value, Failure> {
-        let target = self.target(rest);
-        self.admin.api_within(TIMEOUT, method, &target, body).await
-    }
-
-    async fn get(&self) -> Result<Value, Failure> {
-        self.ask(Method::GET, "", None).await
-    }
-
-    /// Fields that are null are left out.
-    async fn post_given(&self, rest: &str, mut body: Value) -> Result<Value, Failure> {
-        if let Some(fields) = body.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-        }
-        self.post(rest, body).await
-    }
-
-    async fn post(&self, rest: &str, body: Value) -> Result<Value, Failure> {
-        self.ask(Method::POST, rest, Some(body)).await
-    }
-
-    async fn remove(&self, rest: &str, what: &str) -> Result<(), Failure> {
-        let answer = self.ask(Method::DELETE, rest, None).await?;
+    async fn remove<R: Route<Response = Done>>(
+        &self,
+        route: impl FnOnce(ChannelName) -> R,
+        what: &str,
+    ) -> Result<(), Failure> {
+        let answer = self.ask(route).await?;
         let text = format!("{}: removed {what}\n", self.name);
-        self.admin.print(&answer, &text)
+        self.admin.print(&answer.json, &text)
     }
 
-    /// Issues a link or a preview, and prints its URL.
-    async fn issue(&self, rest: &str, body: Value) -> Result<(), Failure> {
-        let mut answer = self.post_given(rest, body).await?;
-        let url = Site::of(&self.admin).await.page(&answer);
-        answer["url"] = url.as_str().into();
-        self.admin.print(&answer, &format!("{url}\n"))
+    /// Prints the URL of a link or a preview.
+    async fn print_url<T>(&self, page: &str, mut issued: Answer<T>) -> Result<(), Failure> {
+        let url = Site::of(&self.admin).await.page(page);
+        issued.add("url", url.as_str());
+        self.admin.print(&issued.json, &format!("{url}\n"))
     }
 
-    async fn describe(&self, channel: &Value) -> Result<(), Failure> {
+    /// `key` is the stream key of a new channel.
+    async fn describe(
+        &self,
+        json: &Value,
+        channel: &Channel,
+        key: Option<&str>,
+    ) -> Result<(), Failure> {
         let site = Site::of(&self.admin).await;
-        self.admin.print(channel, &show::channel(channel, &site))
+        self.admin.print(json, &show::channel(channel, key, &site))
     }
 }
 
 impl Change {
-    fn body(&self) -> Value {
-        let either = |yes: bool, no: bool| (yes || no).then_some(Value::Bool(yes));
-        let text = |text: &Option<String>| text.as_deref().map(Value::from);
-        let fields = [
-            ("title", text(&self.title)),
-            ("description", text(&self.description)),
-            ("off_air_text", text(&self.off_air_text)),
-            ("private", either(self.private, self.public)),
-            ("low_latency", either(self.low_latency, self.no_low_latency)),
-            ("record", either(self.record, self.no_record)),
-            ("keep_seconds", self.keep.clone()),
-        ];
-        let given = fields
-            .into_iter()
-            .filter_map(|(name, it)| Some((name, it?)));
-        given.collect()
+    fn changes(&self) -> Changes {
+        let either = |yes: bool, no: bool| (yes || no).then_some(yes);
+        Changes {
+            title: self.title.clone(),
+            description: self.description.clone(),
+            off_air_text: self.off_air_text.clone(),
+            private: either(self.private, self.public),
+            low_latency: either(self.low_latency, self.no_low_latency),
+            record: either(self.record, self.no_record),
+            keep_seconds: self.keep.map(|it| it.0),
+        }
     }
 }
 
@@ -252,15 +320,14 @@ fn name(text: &str) -> Result<ChannelName, &'static str> {
     text.strip_prefix("live/").unwrap_or(text).parse()
 }
 
-/// The value of `keep_seconds`.
-fn keep(text: &str) -> Result<Value, &'static str> {
+fn keep(text: &str) -> Result<Keep, &'static str> {
     match text {
-        "forever" => Ok(0.into()),
-        "default" => Ok(Value::Null),
+        "forever" => Ok(Keep(Some(0))),
+        "default" => Ok(Keep(None)),
         _ => match time(text).map(seconds) {
             // The API takes 0 for `forever`, which is the opposite of what was asked for.
             Ok(0) => Err("to keep no recordings, use --no-record"),
-            Ok(seconds) => Ok(seconds.into()),
+            Ok(seconds) => Ok(Keep(Some(seconds))),
             Err(_) => Err("expected a time such as 90d, forever, or default"),
         },
     }

@@ -1,6 +1,6 @@
 //! Tables for terminals.
 
-use serde_json::Value;
+use std::fmt::Display;
 
 /// Rows in aligned columns, one line each.
 pub(crate) fn table(rows: &[Vec<String>]) -> String {
@@ -21,11 +21,12 @@ pub(crate) fn table(rows: &[Vec<String>]) -> String {
     rows.iter().map(line).collect()
 }
 
-/// A value in a cell. Control characters in users' text do not reach the terminal.
-pub(crate) fn text(value: &Value) -> String {
-    match value {
-        Value::String(text) => text.replace(char::is_control, "\u{fffd}"),
-        Value::Null => "-".to_owned(),
-        Value::Bool(_) | Value::Number(_) | Value::Array(_) | Value::Object(_) => value.to_string(),
-    }
+/// A text in a cell. Control characters in users' text do not reach the terminal.
+pub(crate) fn text(text: &str) -> String {
+    text.replace(char::is_control, "\u{fffd}")
+}
+
+/// Like [`text`], with a dash for a value that is absent.
+pub(crate) fn optional(value: Option<impl Display>) -> String {
+    value.map_or_else(|| "-".to_owned(), |it| text(&it.to_string()))
 }

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use http::Method;
-use model::{MediaTime, url};
-use serde_json::Value;
+use api::input::{PageQuery, ProblemsQuery, Text};
+use api::response::{Health, ProblemPage};
+use api::routes::{GetStream, ListProblems};
+use model::MediaTime;
 
 use crate::columns::text;
-use crate::json::items;
-use crate::operate::Admin;
+use crate::operate::{Admin, Answer};
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
 
@@ -42,14 +42,14 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
     let mut code = UNKNOWN;
     let printed = exit::run(async {
         let answer = ask(flags).await?;
-        code = match answer["status"].as_str() {
-            Some("ok") => 0,
-            Some("warning") => 1,
-            Some("critical") => 2,
-            Some(_) | None => UNKNOWN,
+        code = match answer.verdict.status.known() {
+            Some(Health::Ok) => 0,
+            Some(Health::Warning) => 1,
+            Some(Health::Critical) => 2,
+            Some(Health::Unknown) | None => UNKNOWN,
         };
         flags.admin.print(
-            &answer,
+            &answer.json,
             &describe(&answer, node::clock::since_1970().as_secs()),
         )
     });
@@ -60,73 +60,60 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
     })
 }
 
-async fn ask(flags: &Flags) -> Result<Value, Failure> {
-    let filter = flags
-        .stream
-        .as_ref()
-        .map(|it| format!("&stream={}", url::encode(it)));
-    let target = format!("/problems?limit=1000{}", filter.unwrap_or_default());
-    let answer = flags.admin.api(Method::GET, &target, None).await?;
-    if let Some(stream) = flags.stream.as_ref().filter(|_| answer["status"] == "ok") {
+async fn ask(flags: &Flags) -> Result<Answer<ProblemPage>, Failure> {
+    let stream = flags.stream.as_deref().map(Text::from);
+    let query = (ProblemsQuery { stream }, PageQuery::longest(None));
+    let answer = flags.admin.ask(ListProblems { query }).await?;
+    if let (Some(stream), true) = (&flags.stream, answer.verdict.status == Health::Ok) {
         // A stream that nobody publishes has no problems either.
-        flags
-            .admin
-            .api(
-                Method::GET,
-                &format!("/streams/{}", url::encode(stream)),
-                None,
-            )
-            .await?;
+        let stream = stream.as_str().into();
+        flags.admin.ask(GetStream { stream }).await?;
     }
     Ok(answer)
 }
 
 /// The first line is the verdict, which monitoring systems show.
-fn describe(answer: &Value, now: u64) -> String {
+fn describe(answer: &ProblemPage, now: u64) -> String {
     let counts = format!(
         "{} critical, {} warning",
-        answer["critical"], answer["warning"]
+        answer.verdict.critical, answer.verdict.warning
     );
-    let draining = Vec::from_iter(items(&answer["draining"]).map(text)).join(", ");
-    let mut lines = vec![match answer["status"].as_str() {
-        Some("ok") if draining.is_empty() => "OK: all is well".to_owned(),
-        Some("ok") => "OK: no warnings".to_owned(),
-        Some("warning") => format!("WARNING: {counts}"),
-        Some("critical") => format!("CRITICAL: {counts}"),
-        Some(_) | None => "UNKNOWN: not every node reports".to_owned(),
+    let draining = Vec::from_iter(answer.verdict.draining.iter().map(|it| text(it))).join(", ");
+    let mut lines = vec![match answer.verdict.status.known() {
+        Some(Health::Ok) if draining.is_empty() => "OK: all is well".to_owned(),
+        Some(Health::Ok) => "OK: no warnings".to_owned(),
+        Some(Health::Warning) => format!("WARNING: {counts}"),
+        Some(Health::Critical) => format!("CRITICAL: {counts}"),
+        Some(Health::Unknown) | None => "UNKNOWN: not every node reports".to_owned(),
     }];
     if !draining.is_empty() {
         lines[0].extend(["; draining: ", &draining]);
     }
-    for it in items(&answer["problems"]) {
-        let subject = &it["subject"];
-        let stream = Some(&subject["stream"]).filter(|it| !it.is_null() && **it != subject["name"]);
+    for it in &answer.problems.0 {
+        let subject = &it.subject;
+        let stream = subject.stream.as_ref().filter(|it| **it != subject.name);
         let stream = stream
             .map(|it| format!(" of {}", text(it)))
             .unwrap_or_default();
-        let lasted = clock(MediaTime(
-            now.saturating_sub(it["since"].as_u64().unwrap_or(now)) * 1_000,
-        ));
-        let [severity, code, kind, name] = [
-            &it["severity"],
-            &it["code"],
-            &subject["kind"],
-            &subject["name"],
-        ]
-        .map(text);
+        let lasted = clock(MediaTime(now.saturating_sub(it.since) * 1_000));
+        let [severity, code, kind, name] =
+            [it.severity.as_str(), &it.code, &subject.kind, &subject.name].map(text);
         lines.push(format!(
             "\n{severity} {code}: {kind} {name}{stream}, for {lasted}"
         ));
-        lines.extend([&it["cause"], &it["remedy"]].map(|it| format!("  {}", text(it))));
+        lines.extend([&it.cause, &it.remedy].map(|it| format!("  {}", text(it))));
     }
-    if !answer["next"].is_null() {
+    if answer.paging.next.is_some() {
         lines.push(format!(
             "\nThese are the most severe of {} problems.",
-            answer["total"]
+            answer.paging.total
         ));
     }
-    let unreported: Vec<_> = items(&answer["unreported"])
-        .map(text)
+    let unreported: Vec<_> = answer
+        .verdict
+        .unreported
+        .iter()
+        .map(|it| text(it))
         .map(|name| {
             if name.is_empty() {
                 "an origin that has never run".to_owned()

@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use http::Method;
-use model::url;
-use serde_json::Value;
+use api::input::{ClientsQuery, PageQuery, Text};
+use api::response::Video;
+use api::routes::{ListClients, ListNodes, ListStreams};
+use serde_json::json;
 
-use crate::columns::{table, text};
-use crate::json::items;
-use crate::operate::Admin;
+use crate::columns::{optional, table, text};
+use crate::operate::{Admin, Answer, Listed};
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
 
@@ -29,77 +29,80 @@ pub(crate) struct Clients {
 /// Runs `selvage streams`.
 pub(crate) fn streams(flags: &Flags) -> ExitCode {
     exit::run(async {
-        let all = flags.admin.all_pages("streams", "limit=1000").await?;
+        let route = |after| ListStreams {
+            query: PageQuery::longest(after),
+        };
+        let all = flags.admin.all_pages(route, "streams", |it| {
+            Listed::new(it.streams, it.paging.next, it.silent)
+        });
+        let all = all.await?;
         let mut rows = vec![cells([
             "STREAM", "TIME", "VIDEO", "AUDIO", "KBIT/S", "VIEWERS", "EDGE",
         ])];
         let mut notes = String::new();
-        for it in items(&all["streams"]) {
-            let (video, name) = (&it["video"], text(&it["name"]));
-            let picture = match video["width"].is_null() {
-                true => text(&video["codec"]),
-                false => format!(
-                    "{} {}x{}",
-                    text(&video["codec"]),
-                    video["width"],
-                    video["height"]
-                ),
-            };
-            for warning in items(&it["warnings"]) {
-                notes += &format!("{name}: {}\n", text(&warning["message"]));
+        for it in &all.items {
+            let name = text(&it.name);
+            for warning in &it.warnings {
+                notes += &format!("{name}: {}\n", text(&warning.message));
             }
-            let others = items(&it["problems"]).filter(|it| it["subject"]["kind"] != "stream");
+            let others = it
+                .problems
+                .0
+                .iter()
+                .filter(|it| it.subject.kind != "stream");
             for problem in others {
-                notes += &format!(
-                    "{name}: {}: {}\n",
-                    text(&problem["code"]),
-                    text(&problem["cause"])
-                );
+                let (code, cause) = (text(&problem.code), text(&problem.cause));
+                notes += &format!("{name}: {code}: {cause}\n");
             }
-            let kbits = text(&it["bitrate"].as_u64().map(|bits| bits / 1_000).into());
-            let audio = text(&it["audio"]["codec"]);
             rows.push(vec![
                 name,
-                time(it),
-                picture,
-                audio,
-                kbits,
-                text(&it["viewers"]),
-                text(&it["edge"]),
+                optional(it.seconds.map(time)),
+                optional(it.video.as_ref().map(video)),
+                optional(it.audio.as_ref().map(|it| &it.codec)),
+                optional(it.bitrate.map(|bits| bits / 1_000)),
+                it.viewers.to_string(),
+                optional(it.edge.as_ref()),
             ]);
         }
-        flags.print(&all, &(table(&rows) + &notes))
+        flags.print("streams", &all, table(&rows) + &notes)
     })
 }
 
 /// Runs `selvage clients`.
 pub(crate) fn clients(Clients { stream, flags }: &Clients) -> ExitCode {
     exit::run(async {
-        let filter = stream
-            .as_ref()
-            .map(|it| format!("&stream={}", url::encode(it)));
-        let query = format!("limit=1000{}", filter.unwrap_or_default());
-        let all = flags.admin.all_pages("clients", &query).await?;
-        let fields = ["id", "role", "stream", "address", "protocol", "key"];
+        let route = |after| {
+            let stream = stream.as_deref().map(Text::from);
+            let query = (ClientsQuery { stream }, PageQuery::longest(after));
+            ListClients { query }
+        };
+        let all = flags.admin.all_pages(route, "clients", |it| {
+            Listed::new(it.clients, it.next, it.silent)
+        });
+        let all = all.await?;
         let mut rows = vec![cells([
             "ID", "ROLE", "STREAM", "ADDRESS", "PROTOCOL", "KEY", "TIME", "SUB",
         ])];
-        let row = |it: &Value| {
-            fields
-                .iter()
-                .map(|field| text(&it[field]))
-                .chain([time(it), text(&it["sub"])])
-                .collect()
-        };
-        rows.extend(items(&all["clients"]).map(row));
-        flags.print(&all, &table(&rows))
+        rows.extend(all.items.iter().map(|it| {
+            vec![
+                text(&it.id),
+                text(it.role.as_str()),
+                text(&it.stream),
+                text(&it.address),
+                text(&it.protocol),
+                optional(it.key.as_ref()),
+                time(it.seconds),
+                optional(it.sub.as_ref()),
+            ]
+        }));
+        flags.print("clients", &all, table(&rows))
     })
 }
 
 /// Runs `selvage nodes`.
 pub(crate) fn nodes(flags: &Flags) -> ExitCode {
     exit::run(async {
-        let all = flags.admin.api(Method::GET, "/nodes", None).await?;
+        let all = flags.admin.ask(ListNodes {}).await?;
         let mut rows = vec![cells([
             "NODE",
             "ROLE",
@@ -108,36 +111,45 @@ pub(crate) fn nodes(flags: &Flags) -> ExitCode {
             "VIEWERS",
             "VERSION",
         ])];
-        for it in items(&all["origins"]).chain(items(&all["edges"])) {
-            let role = it["role"]
-                .as_str()
-                .map_or_else(|| "edge".to_owned(), |role| format!("origin, {role}"));
-            let state = match (it["up"] == true, it["draining"] == true) {
-                (true, true) => "draining",
-                (true, false) => "up",
-                (false, _) => "no answer",
-            };
-            rows.push(vec![
-                text(&it["name"]),
-                role,
-                state.to_owned(),
-                text(&it["publishers"]),
-                text(&it["viewers"]),
-                text(&it["version"]),
-            ]);
-        }
-        flags.print(&all, &table(&rows))
+        rows.extend(all.origins.iter().map(|it| {
+            let role = format!("origin, {}", it.role.as_str());
+            let version = optional(it.version.as_ref());
+            cells([
+                &text(&it.name),
+                &role,
+                state(it.up, it.draining),
+                "-",
+                "-",
+                &version,
+            ])
+        }));
+        rows.extend(all.edges.iter().map(|it| {
+            vec![
+                text(&it.name),
+                "edge".to_owned(),
+                state(it.up, it.draining).to_owned(),
+                optional(it.publishers),
+                optional(it.viewers),
+                optional(it.version.as_ref()),
+            ]
+        }));
+        flags.admin.print(&all.json, &table(&rows))
     })
 }
 
 impl Flags {
-    pub(crate) fn print(&self, answer: &Value, table: &str) -> Result<(), Failure> {
-        let silent = items(&answer["silent"])
-            .map(|edge| format!("{} does not answer: its clients are missing\n", text(edge)));
-        self.admin.print(
-            answer,
-            &silent.fold(table.to_owned(), |all, line| all + &line),
-        )
+    /// Prints a list that the edges have contributed to, and names the edges that have not.
+    fn print<T>(
+        &self,
+        field: &str,
+        all: &Listed<Answer<T>>,
+        mut table: String,
+    ) -> Result<(), Failure> {
+        for edge in &all.silent {
+            table += &format!("{} does not answer: its clients are missing\n", text(edge));
+        }
+        self.admin
+            .print(&json!({field: all.items, "silent": all.silent}), &table)
     }
 }
 
@@ -145,7 +157,21 @@ pub(crate) fn cells<const N: usize>(texts: [&str; N]) -> Vec<String> {
     texts.map(str::to_owned).into()
 }
 
-fn time(it: &Value) -> String {
-    let seconds = it["seconds"].as_u64();
-    seconds.map_or_else(|| "-".to_owned(), |it| clock(model::MediaTime(it * 1_000)))
+const fn state(is_up: bool, is_draining: bool) -> &'static str {
+    match (is_up, is_draining) {
+        (true, true) => "draining",
+        (true, false) => "up",
+        (false, _) => "no answer",
+    }
+}
+
+fn video(it: &Video) -> String {
+    match it.width {
+        Some(width) => format!("{} {width}x{}", it.codec, optional(it.height)),
+        None => it.codec.clone(),
+    }
+}
+
+fn time(seconds: u64) -> String {
+    clock(model::MediaTime(seconds * 1_000))
 }

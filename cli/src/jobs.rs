@@ -3,14 +3,17 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use http::Method;
-use model::url;
-use serde_json::{Value, json};
+use api::input::{
+    Bitrate, Choice, NewRule, NewRuleKind, NewRung, Number, RuleOptions, SecretText, Text,
+};
+use api::response::{Done, Rule, RuleKind};
+use api::routes::{AddRule, ListJobs, RemoveRule, RestartRule};
+use api::{Route, Words as _};
+use serde_json::json;
 
-use crate::columns::{table, text};
+use crate::columns::{optional, table, text};
 use crate::inspect::{Flags, cells};
-use crate::json::items;
-use crate::operate::Admin;
+use crate::operate::{Admin, Listed};
 use cli_exit::{self as exit, Failure};
 
 /// The commands of one kind of rule. `A` has the arguments of `add`.
@@ -126,7 +129,7 @@ pub(crate) struct Transcode {
     audio_only: bool,
     /// Renditions instead of the default ones, such as 720:3M,low=360:800k.
     #[arg(long, value_name = "[NAME=]HEIGHT:BITRATE", value_delimiter = ',', value_parser = rung, conflicts_with = "audio_only")]
-    ladder: Vec<Value>,
+    ladder: Vec<NewRung>,
     /// The languages of the audio tracks, such as en,pt-BR.
     #[arg(long, value_name = "TAG", value_delimiter = ',')]
     languages: Vec<String>,
@@ -156,94 +159,94 @@ pub(crate) struct Fallback {
 
 /// The arguments of one kind of rule.
 pub(crate) trait Arguments: clap::Args {
-    const KIND: &'static str;
+    const KIND: NewRuleKind;
 
-    /// Their fields in the API. Those that are null are left out.
-    fn fields(&self) -> Result<Value, Failure>;
+    /// Reads the files and the lines of standard input that the arguments name.
+    fn options(&self) -> Result<RuleOptions, Failure>;
 }
 
 /// Bytes of a key or a URL in a file.
 const SECRET_MAX: u64 = 64 * 1024;
 
 impl Arguments for Push {
-    const KIND: &'static str = "push";
+    const KIND: NewRuleKind = NewRuleKind::Push;
 
-    fn fields(&self) -> Result<Value, Failure> {
-        let key = self
-            .key_file
-            .as_deref()
-            .map(|file| read("--key-file", file))
-            .transpose()?;
-        Ok(json!({
-            "url": url_of(&self.url)?,
-            "key": key,
-            "rendition": self.rendition,
-            "silence": self.no_silence.then_some(false),
-            "confirm_host": self.confirm_host.then_some(true),
-            "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
-        }))
+    fn options(&self) -> Result<RuleOptions, Failure> {
+        Ok(RuleOptions {
+            key: read("--key-file", self.key_file.as_deref())?.map(SecretText::from),
+            url: Some(url_of(&self.url)?),
+            rendition: self.rendition.as_deref().map(Text::from),
+            silence: self.no_silence.then_some(false),
+            confirm_host: self.confirm_host,
+            ca: read("--ca", self.ca.as_deref())?.map(Text),
+            ..RuleOptions::default()
+        })
     }
 }
 
 impl Arguments for Pull {
-    const KIND: &'static str = "pull";
+    const KIND: NewRuleKind = NewRuleKind::Pull;
 
-    fn fields(&self) -> Result<Value, Failure> {
+    fn options(&self) -> Result<RuleOptions, Failure> {
         let url = url_of(&self.url)?;
-        let fallback: Result<Vec<_>, _> = self.fallback.iter().map(|it| url_of(it)).collect();
-        Ok(json!({
-            "url": url,
-            "on_demand": self.on_demand,
-            "copy_audio": self.copy_audio,
-            "drop_audio": self.drop_audio,
-            "variant": self.variant,
-            "fallback": given(&fallback?),
-            "ca": self.ca.as_deref().map(|file| read("--ca", file)).transpose()?,
-            "priority": self.priority,
-            "confirm_host": self.confirm_host.then_some(true),
-        }))
+        let fallback: Result<_, _> = self.fallback.iter().map(|it| url_of(it)).collect();
+        Ok(RuleOptions {
+            url: Some(url),
+            on_demand: self.on_demand,
+            copy_audio: self.copy_audio,
+            drop_audio: self.drop_audio,
+            variant: self.variant.as_deref().map(Text::from),
+            fallback: fallback?,
+            ca: read("--ca", self.ca.as_deref())?.map(Text),
+            priority: self.priority.map(Number),
+            confirm_host: self.confirm_host,
+            ..RuleOptions::default()
+        })
     }
 }
 
 impl Arguments for Transcode {
-    const KIND: &'static str = "renditions";
+    const KIND: NewRuleKind = NewRuleKind::Renditions;
 
-    fn fields(&self) -> Result<Value, Failure> {
-        let transcode = given(&self.ladder).map_or(json!(!self.audio_only), |it| json!(it));
-        let languages = given(&self.languages);
-        Ok(json!({"transcode": transcode, "convert_audio": true, "languages": languages}))
+    fn options(&self) -> Result<RuleOptions, Failure> {
+        Ok(RuleOptions {
+            transcode: Some(match self.ladder.is_empty() {
+                true => api::input::Transcode::Default(!self.audio_only),
+                false => api::input::Transcode::Rungs(self.ladder.clone()),
+            }),
+            convert_audio: Some(true),
+            languages: self.languages.iter().cloned().map(Text).collect(),
+            ..RuleOptions::default()
+        })
     }
 }
 
-fn given<T>(list: &[T]) -> Option<&[T]> {
-    Some(list).filter(|it| !it.is_empty())
-}
-
-/// An entry of `--ladder`, as the API takes it.
-fn rung(text: &str) -> Result<Value, &'static str> {
+/// Parses an entry of `--ladder`.
+fn rung(text: &str) -> Result<NewRung, &'static str> {
     let (name, rest) = text.split_once('=').unwrap_or(("", text));
     let parts = rest.split_once(':');
     let parts = parts.and_then(|(height, bits)| Some((height.parse::<u16>().ok()?, bits)));
     let (height, bitrate) = parts.ok_or("expected a rendition such as 720:3M or low=360:800k")?;
-    let mut rung = json!({"height": height, "bitrate": bitrate});
-    if !name.is_empty() {
-        rung["name"] = name.into();
-    }
-    Ok(rung)
+    Ok(NewRung {
+        name: Text::given(Some(name)),
+        height: Number(height.into()),
+        bitrate: Bitrate::Written(bitrate.to_owned()),
+    })
 }
 
 impl Arguments for Fallback {
-    const KIND: &'static str = "fallback";
+    const KIND: NewRuleKind = NewRuleKind::Fallback;
 
-    fn fields(&self) -> Result<Value, Failure> {
-        Ok(json!({
-            "file": self.file,
-            "image": self.image,
-            "stream": self.stream,
-            "seconds": self.duration,
-            "always": self.always,
-            "after_end": self.after_end,
-        }))
+    fn options(&self) -> Result<RuleOptions, Failure> {
+        Ok(RuleOptions {
+            file: self.file.as_deref().map(Text::from),
+            image: self.image.as_deref().map(Text::from),
+            stream: self.stream.as_deref().map(Text::from),
+            seconds: self.duration.map(Number),
+            always: self.always,
+            after_end: self.after_end,
+            ..RuleOptions::default()
+        })
     }
 }
 
@@ -256,6 +259,7 @@ fn seconds(text: &str) -> Result<u64, &'static str> {
 
 /// Runs `selvage push`, `pull`, `transcode` or `fallback`.
 pub(crate) fn main<A: Arguments>(command: &Command<A>) -> ExitCode {
+    let kind = A::KIND.into();
     match command {
         Command::Add(Add {
             streams,
@@ -263,16 +267,28 @@ pub(crate) fn main<A: Arguments>(command: &Command<A>) -> ExitCode {
             name,
             admin,
         }) => {
-            let body = own.fields().map(|mut body| {
-                (body["kind"], body["streams"], body["name"]) =
-                    (json!(A::KIND), json!(streams), json!(name));
-                body
-            });
-            add(admin, body)
+            let rule = NewRule {
+                kind: Choice(A::KIND),
+                streams: streams.as_str().into(),
+                name: name.as_deref().map(Text::from),
+            };
+            add(admin, rule, own.options())
         }
-        Command::List(flags) => list(flags, Some(A::KIND)),
-        Command::Restart(named) => change(named, A::KIND, Method::POST, "/restart"),
-        Command::Remove(named) => change(named, A::KIND, Method::DELETE, ""),
+        Command::List(flags) => list(flags, Some(kind)),
+        Command::Restart(named) => change(
+            named,
+            kind,
+            RestartRule {
+                name: named.name.clone(),
+            },
+        ),
+        Command::Remove(named) => change(
+            named,
+            kind,
+            RemoveRule {
+                name: named.name.clone(),
+            },
+        ),
     }
 }
 
@@ -286,129 +302,122 @@ pub(crate) fn pushes(command: &Pushes) -> ExitCode {
 
 /// A push that is not paused keeps its connections.
 async fn start(Start { name, admin, .. }: &Start) -> Result<(), Failure> {
-    let all = admin.api(Method::GET, "/jobs", None).await?;
-    let is_meant = |it: &&Value| name.as_ref().is_none_or(|name| it["name"] == **name);
-    let pushes = items(&all["rules"]).filter(|it| it["kind"] == Push::KIND);
-    let meant: Vec<_> = pushes.filter(is_meant).collect();
+    let mut meant = admin.ask(ListJobs {}).await?.typed.rules;
+    meant.retain(|it| {
+        it.kind == RuleKind::Push && name.as_ref().is_none_or(|name| it.name == *name)
+    });
     if let (Some(name), []) = (name, &meant[..]) {
         return Err(Failure::Refused(format!("there is no push {name}")));
     }
     let (mut started, mut lines) = (Vec::new(), String::new());
-    for rule in meant.into_iter().filter(|it| it["paused"] == true) {
-        let name = rule["name"].as_str().unwrap_or_default();
-        let target = format!("/jobs/{}/restart", url::encode(name));
-        admin.api(Method::POST, &target, None).await?;
-        lines += &format!("started {}\n", text(&rule["name"]));
+    for Rule { name, .. } in meant.into_iter().filter(|it| it.paused) {
+        admin.ask(RestartRule { name: name.clone() }).await?;
+        lines += &format!("started {}\n", text(&name));
         started.push(name);
     }
     admin.print(&json!({ "started": started }), &lines)
 }
 
-fn add(admin: &Admin, body: Result<Value, Failure>) -> ExitCode {
+fn add(admin: &Admin, rule: NewRule, options: Result<RuleOptions, Failure>) -> ExitCode {
     exit::run(async {
-        let mut body = body?;
-        if let Some(fields) = body.as_object_mut() {
-            fields.retain(|_, value| !value.is_null());
-        }
-        let added = admin.api(Method::POST, "/jobs", Some(body)).await?;
-        admin.print(&added, &format!("{}\n", text(&added["name"])))
+        let body = (rule, options?);
+        let added = admin.ask(AddRule { body }).await?;
+        admin.print(&added.json, &format!("{}\n", text(&added.name)))
     })
 }
 
-fn change(Named { name, admin }: &Named, kind: &str, method: Method, action: &str) -> ExitCode {
-    let target = format!("/jobs/{}{action}", url::encode(name));
+fn change(
+    Named { name, admin }: &Named,
+    kind: RuleKind,
+    route: impl Route<Response = Done>,
+) -> ExitCode {
     exit::run(async {
-        let all = admin.api(Method::GET, "/jobs", None).await?;
-        if let Some(other) =
-            items(&all["rules"]).find(|it| it["name"] == **name && it["kind"] != kind)
+        let all = admin.ask(ListJobs {}).await?;
+        if let Some(other) = all
+            .rules
+            .iter()
+            .find(|it| it.name == *name && it.kind != kind)
         {
+            let (other, kind) = (text(other.kind.as_str()), kind.word());
             return Err(Failure::Refused(format!(
-                "{name} is a rule of the kind {}, not {kind}",
-                text(&other["kind"])
+                "{name} is a rule of the kind {other}, not {kind}"
             )));
         }
-        admin.print(&admin.api(method, &target, None).await?, "")
+        admin.print(&admin.ask(route).await?.json, "")
     })
 }
 
 /// Runs `selvage jobs`, or lists one kind.
-pub(crate) fn list(flags: &Flags, kind: Option<&str>) -> ExitCode {
+pub(crate) fn list(flags: &Flags, kind: Option<RuleKind>) -> ExitCode {
     exit::run(async {
-        let all = flags.admin.api(Method::GET, "/jobs", None).await?;
-        let rules: Vec<_> = items(&all["rules"])
-            .filter(|it| kind.is_none_or(|kind| it["kind"] == kind))
-            .collect();
+        let all = flags.admin.ask(ListJobs {}).await?;
+        let mut rules = all.into_list("rules", |it| Listed::whole(it.rules)).items;
+        rules.retain(|it| kind.is_none_or(|kind| it.kind == kind));
         let mut rows = vec![cells([
             "NAME", "KIND", "STREAM", "TARGET", "STATE", "EDGE", "MB", "FAILURES",
         ])];
         let mut errors = String::new();
         for rule in &rules {
-            let mut none = json!({"stream": rule["streams"], "state": "idle"});
-            if rule["paused"] == true {
-                let name = text(&rule["name"]);
-                none["state"] = "paused".into();
+            let (name, kind) = (text(&rule.name), text(rule.kind.as_str()));
+            let target = optional(rule.target.as_ref());
+            if rule.paused {
                 errors += &format!(
                     "{name}: paused since a restore; `selvage push start {name}` starts it\n"
                 );
             }
-            let jobs: Vec<_> = items(&rule["jobs"]).collect();
-            for job in if jobs.is_empty() { vec![&none] } else { jobs } {
-                let megabytes = json!(job["bytes"].as_u64().map(|bytes| bytes / 1_000_000));
-                let row = [
-                    &rule["name"],
-                    &rule["kind"],
-                    &job["stream"],
-                    &rule["target"],
-                    &job["state"],
-                    &job["edge"],
-                    &megabytes,
-                    &job["failures"],
-                ];
-                rows.push(row.map(text).into());
-                errors += &last_error(&rule["name"], job);
-                for problem in
-                    items(&job["problems"]).filter(|it| it["cause"] != job["error"]["message"])
-                {
-                    let [name, stream, cause] =
-                        [&rule["name"], &job["stream"], &problem["cause"]].map(text);
-                    errors += &format!("{name} {stream}: {cause}\n");
+            if rule.jobs.is_empty() {
+                let (streams, state) = (
+                    text(&rule.streams),
+                    if rule.paused { "paused" } else { "idle" },
+                );
+                rows.push(cells([
+                    &name, &kind, &streams, &target, state, "-", "-", "-",
+                ]));
+            }
+            for job in &rule.jobs {
+                let stream = text(&job.stream);
+                rows.push(cells([
+                    &name,
+                    &kind,
+                    &stream,
+                    &target,
+                    &text(job.state.as_str()),
+                    &optional(job.edge.as_ref()),
+                    &(job.bytes / 1_000_000).to_string(),
+                    &job.failures.to_string(),
+                ]));
+                let last = job.error.as_ref().map(|it| &it.message);
+                if let Some(message) = last {
+                    errors += &format!("{name} {stream}: last error: {}\n", text(message));
+                }
+                for problem in job.problems.0.iter().filter(|it| Some(&it.cause) != last) {
+                    errors += &format!("{name} {stream}: {}\n", text(&problem.cause));
                 }
             }
         }
-        flags.print(&json!({ "rules": rules }), &(table(&rows) + &errors))
+        flags
+            .admin
+            .print(&json!({ "rules": rules }), &(table(&rows) + &errors))
     })
 }
 
-/// A line about the last error of a job, or nothing.
-fn last_error(name: &Value, job: &Value) -> String {
-    let message = &job["error"]["message"];
-    if message.is_null() {
-        return String::new();
-    }
-    format!(
-        "{} {}: last error: {}\n",
-        text(name),
-        text(&job["stream"]),
-        text(message)
-    )
-}
-
-fn url_of(argument: &str) -> Result<String, Failure> {
+fn url_of(argument: &str) -> Result<SecretText, Failure> {
     match argument {
         "-" => {
             let mut line = String::new();
             std::io::stdin()
                 .read_line(&mut line)
                 .map_err(|error| Failure::Usage(format!("standard input: {error}")))?;
-            Ok(line.trim_start_matches('\u{feff}').trim().to_owned())
+            Ok(line.trim_start_matches('\u{feff}').trim().to_owned().into())
         }
-        url => Ok(url.to_owned()),
+        url => Ok(url.to_owned().into()),
     }
 }
 
 /// The message does not repeat the path, which may be the key itself.
-fn read(flag: &str, file: &std::path::Path) -> Result<String, Failure> {
+fn read(flag: &str, file: Option<&std::path::Path>) -> Result<Option<String>, Failure> {
+    let Some(file) = file else { return Ok(None) };
     let text = node::text::read(file, SECRET_MAX)
         .map_err(|error| Failure::Usage(format!("{flag}: {error}")))?;
-    Ok(text.trim().to_owned())
+    Ok(Some(text.trim().to_owned()))
 }

@@ -55,11 +55,6 @@ fn to_amf(json: Json) -> Value {
     }
 }
 
-/// The elements of a JSON array; none for any other value.
-pub(crate) fn items(list: &Json) -> impl Iterator<Item = &Json> {
-    list.as_array().into_iter().flatten()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

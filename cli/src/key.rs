@@ -4,12 +4,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use http::Method;
-use model::url::encode;
-use node::admin::bodies;
-use serde_json::{Value, json};
+use api::input::{NewKey, Number, OwnSecret, Rotation, Text, Verbs};
+use api::response::Key;
+use api::routes::{IssueKey, ListKeys, RevokeKey, RotateKey};
+use serde_json::json;
 
-use crate::operate::{Admin, seconds, time};
+use crate::columns::{optional, text};
+use crate::operate::{Admin, Answer, Listed, seconds, time};
 use cli_exit::{self as exit, Failure};
 
 /// Issue and revoke keys for publishers and players, for all edges.
@@ -92,46 +93,44 @@ async fn run(command: &Command) -> Result<(), Failure> {
             key_file,
             admin,
         } => {
-            let body = json!({
-                "name": name,
-                "may": bodies::verbs(may),
-                "on": on,
-                "as": public,
-                "seconds": time.map(seconds),
-                "at_once": at_once,
-                "key": key_file.as_deref().map(read).transpose()?,
-            });
-            let key = new_secret(admin, "/keys", bodies::given(body)).await?;
+            let own = key_file.as_deref().map(read).transpose()?;
+            let body = NewKey {
+                name: name.as_str().into(),
+                may: Verbs::split(may),
+                on: Text::given(on.as_deref()),
+                public: Text::given(public.as_deref()),
+                seconds: time.map(seconds),
+                at_once: at_once.map(|it| Number(it.into())),
+                key: own.map(|it| OwnSecret(it.into())),
+            };
+            let issued = admin.ask(IssueKey { body }).await?;
+            let key = &issued.key;
+            admin.print(&issued.json, &format!("{key}\n"))?;
             if !admin.json {
                 let is_publisher = may.to_ascii_lowercase().contains("publish");
-                say(&hint(&key, on.as_deref(), public.as_deref(), is_publisher));
+                say(&hint(key, on.as_deref(), public.as_deref(), is_publisher));
             }
             Ok(())
         }
         Command::Rotate { name, grace, admin } => {
-            let target = format!("/keys/{}/rotate", encode(name));
-            let body = json!({"grace": seconds(grace.unwrap_or_default())});
-            new_secret(admin, &target, body).await.map(drop)
+            let body = Rotation {
+                key: None,
+                grace: grace.map(seconds),
+            };
+            let name = name.clone();
+            let issued = admin.ask(RotateKey { name, body }).await?;
+            admin.print(&issued.json, &format!("{}\n", issued.key))
         }
         Command::Revoke { name, admin } => {
-            let target = format!("/keys/{}", encode(name));
-            let answer = admin.api(Method::DELETE, &target, None).await?;
-            admin.print(&answer, &format!("revoked {name}\n"))
+            let answer = admin.ask(RevokeKey { name: name.clone() }).await?;
+            admin.print(&answer.json, &format!("revoked {name}\n"))
         }
         Command::List { admin } => {
-            let keys = &admin.api(Method::GET, "/keys", None).await?["keys"];
-            admin.print(keys, &table(keys))
+            let answer = admin.ask(ListKeys {}).await?;
+            let keys = answer.into_list("keys", |it| Listed::whole(it.keys)).items;
+            admin.print(&json!(keys), &table(&keys))
         }
     }
-}
-
-/// Issues or rotates a key. Prints and returns its secret.
-async fn new_secret(admin: &Admin, target: &str, body: Value) -> Result<String, Failure> {
-    let answer = admin.api(Method::POST, target, Some(body)).await?;
-    let key = answer["key"].as_str();
-    let key = key.ok_or_else(|| Failure::Refused("the answer has no key".to_owned()))?;
-    admin.print(&answer, &format!("{key}\n"))?;
-    Ok(key.to_owned())
 }
 
 /// Reads the first line that is no comment.
@@ -183,7 +182,7 @@ fn hint(key: &str, on: Option<&str>, public: Option<&str>, is_publisher: bool) -
 }
 
 /// The keys, in columns.
-fn table(keys: &Value) -> String {
+fn table(keys: &[Answer<Key>]) -> String {
     let mut rows = vec![
         ["NAME", "ALLOWS", "ON", "AS", "EXPIRES"]
             .map(str::to_owned)
@@ -191,11 +190,8 @@ fn table(keys: &Value) -> String {
     ];
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let now = now.unwrap_or_default().as_secs();
-    for key in keys.as_array().into_iter().flatten() {
-        let text = |field: &str| key[field].as_str().unwrap_or("-").to_owned();
-        let may = key["may"].as_array().into_iter().flatten();
-        let may: Vec<&str> = may.filter_map(Value::as_str).collect();
-        let expires = match key["until"].as_u64() {
+    for key in keys {
+        let expires = match key.until {
             None => "-".to_owned(),
             Some(until) if until <= now => "expired".to_owned(),
             Some(until) => {
@@ -204,10 +200,10 @@ fn table(keys: &Value) -> String {
             }
         };
         rows.push(vec![
-            text("name"),
-            may.join(","),
-            text("on"),
-            text("as"),
+            text(&key.name),
+            key.may.join(","),
+            optional(key.on.as_ref()),
+            optional(key.public.as_ref()),
             expires,
         ]);
     }

@@ -2,6 +2,7 @@
 //! of an orchestrator, in an image without a shell, and for operators.
 
 mod admin;
+mod answer;
 
 use std::net::{SocketAddr, ToSocketAddrs as _};
 use std::path::PathBuf;
@@ -9,14 +10,15 @@ use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
 
+use api::input::{self, DrainOptions, FrameTrace, KickTarget, Number};
+use api::{Route as _, response, routes};
 use http::{Method, StatusCode};
-use node::admin::bodies;
 use serde_json::{Value, json};
 
 pub(crate) use self::admin::Admin;
 use self::admin::{HttpRequest, NODE_TIMEOUT};
-use crate::columns::text as plain;
-use crate::json::items;
+pub(crate) use self::answer::{Answer, Listed};
+use crate::columns;
 use cli_exit::{self as exit, Failure};
 
 /// Check the health of a node: exit code 0 if it is healthy, else 1 with the reason.
@@ -150,7 +152,7 @@ const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Whole seconds for the API. A part of a second counts as a whole one.
 pub(crate) fn seconds(time: Duration) -> u32 {
-    bodies::duration(
+    input::duration(
         time.as_secs()
             .saturating_add((time.subsec_nanos() > 0).into()),
     )
@@ -189,14 +191,16 @@ pub(crate) fn probe(flags: &Probe) -> ExitCode {
 /// Runs `selvage drain`.
 pub(crate) fn drain(flags: &Drain) -> ExitCode {
     exit::run(async {
-        let (admin, body) = (&flags.admin, json!({"terminating": flags.terminating}));
-        let started = admin.api_within(NODE_TIMEOUT, Method::POST, "/node/drain", Some(body));
-        let started = started.await?;
+        let (admin, terminating) = (&flags.admin, flags.terminating);
+        let body = DrainOptions { terminating };
+        let started = admin
+            .ask_within(NODE_TIMEOUT, routes::Drain { body })
+            .await?;
         let Some(wait) = flags.wait else {
-            return admin.print(&started, "");
+            return admin.print(&started.json, "");
         };
-        let left = left_after(admin, wait).await?;
-        admin.print(&json!({"draining": true, "left": left}), "")?;
+        let (draining, left) = (true, left_after(admin, wait).await?);
+        admin.print(&json!(response::Drain { draining, left }), "")?;
         match left {
             0 => Ok(()),
             left => Err(Failure::Refused(format!("{left} are left"))),
@@ -205,19 +209,14 @@ pub(crate) fn drain(flags: &Drain) -> ExitCode {
 }
 
 /// Waits until a draining node has no work, at most for `wait`. Returns how much is left.
-async fn left_after(admin: &Admin, wait: Duration) -> Result<u64, Failure> {
+async fn left_after(admin: &Admin, wait: Duration) -> Result<usize, Failure> {
     let deadline = tokio::time::Instant::now() + wait;
     loop {
-        let answer = match admin
-            .api_within(NODE_TIMEOUT, Method::GET, "/node/drain", None)
-            .await
-        {
+        let left = match admin.ask_within(NODE_TIMEOUT, routes::GetDrain {}).await {
             // A node ends when its last client has left, and then no longer answers.
             Err(Failure::NoConnection(_)) => return Ok(0),
-            answer => answer?,
+            answer => answer?.left,
         };
-        let unexpected = || Failure::Refused(format!("unexpected answer: {answer}"));
-        let left = answer["left"].as_u64().ok_or_else(unexpected)?;
         if left == 0 || tokio::time::Instant::now() >= deadline {
             return Ok(left);
         }
@@ -228,8 +227,9 @@ async fn left_after(admin: &Admin, wait: Duration) -> Result<u64, Failure> {
 /// Runs `selvage status`.
 pub(crate) fn status(Status { admin }: &Status) -> ExitCode {
     exit::run(async {
+        // The table shows whatever fields the node has, also those of a later release.
         let answer = admin
-            .api_within(NODE_TIMEOUT, Method::GET, "/node", None)
+            .json_of(NODE_TIMEOUT, routes::GetNode {}.call())
             .await?;
         admin.print(&answer, &table(&answer))
     })
@@ -244,14 +244,15 @@ pub(crate) fn trace(
     }: &Trace,
 ) -> ExitCode {
     exit::run(async {
-        let body = json!({"stream": stream, "frames": frames});
+        let body = FrameTrace {
+            stream: stream.as_str().into(),
+            frames: Some(Number((*frames).into())),
+        };
         let answer = admin
-            .api_within(TRACE_PATIENCE, Method::POST, "/node/traces", Some(body))
+            .ask_within(TRACE_PATIENCE, routes::TraceFrames { body })
             .await?;
-        let lines: Vec<_> = items(&answer["traces"])
-            .map(|id| plain(id) + "\n")
-            .collect();
-        admin.print(&answer, &lines.concat())?;
+        let lines = Vec::from_iter(answer.traces.iter().map(|id| columns::text(id) + "\n"));
+        admin.print(&answer.json, &lines.concat())?;
         match lines.len() {
             came if came < *frames as usize => Err(Failure::Refused(format!(
                 "only {came} of {frames} key frames arrived"
@@ -266,20 +267,27 @@ pub(crate) fn kick(flags: &Kick) -> ExitCode {
     exit::run(async {
         let seconds = seconds(flags.time.unwrap_or_default());
         let body = match flags.client {
-            true => json!({"client": flags.what, "seconds": seconds}),
-            false => bodies::kick(&flags.what, seconds.into()),
+            true => KickTarget {
+                client: Some(flags.what.as_str().into()),
+                seconds: Some(seconds),
+                ..KickTarget::default()
+            },
+            false => KickTarget::named(&flags.what, seconds),
         };
-        let answer = flags.admin.api(Method::POST, "/kicks", Some(body)).await?;
+        let answer = flags.admin.ask(routes::Kick { body }).await?;
         let closed = match flags.client {
             true => 1,
-            false => answer["closed"].as_u64().unwrap_or_default(),
+            false => answer.closed.unwrap_or_default(),
         };
         let text = match closed {
             0 => "all edges disconnect these clients\n".to_owned(),
             1 => "disconnected 1 client\n".to_owned(),
             closed => format!("disconnected {closed} clients\n"),
         };
-        flags.admin.print(&json!({ "closed": closed }), &text)
+        let closed = Some(closed);
+        flags
+            .admin
+            .print(&json!(response::Kicked { closed }), &text)
     })
 }
 
@@ -304,11 +312,19 @@ fn table(answer: &Value) -> String {
             let cell = |column: &&String| plain(&row[column.as_str()]);
             columns.iter().map(cell).collect()
         }));
-        for line in crate::columns::table(&lines).lines() {
+        for line in columns::table(&lines).lines() {
             text.push_str(&format!("  {line}\n"));
         }
     }
     text
+}
+
+/// Any value in a cell.
+fn plain(value: &Value) -> String {
+    match value.as_str() {
+        Some(text) => columns::text(text),
+        None => columns::optional(Some(value).filter(|it| !it.is_null())),
+    }
 }
 
 #[cfg(test)]

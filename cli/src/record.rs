@@ -7,13 +7,14 @@ pub(crate) mod sessions;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use http::Method;
-use model::url::encode;
+use api::input::{PageQuery, RecordSwitch, RecordingsQuery};
+use api::response::{RecordingState, RecordingSummary};
+use api::routes::{DeleteRecording, ListRecordings, Record};
 use recording::sessions::{Clip, Title};
-use serde_json::{Value, json};
+use serde_json::json;
 
 use self::sessions::{Named, Only};
-use crate::operate::Admin;
+use crate::operate::{Admin, Answer, Listed};
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
 
@@ -134,16 +135,16 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 async fn run(command: &Command) -> Result<(), Failure> {
     match command {
         Command::List { admin } => {
-            let answer = json!({"recordings": list(admin).await?});
-            admin.print(&answer, &table(&answer))
+            let all = list(admin).await?;
+            admin.print(&json!({ "recordings": all }), &table(&all))
         }
         Command::Start { stream, admin } => {
             let answer = order(stream, true, admin).await?;
-            match (answer["live"] == true, answer["recording"] == true) {
-                (_, true) => admin.print(&answer, &format!("recording {stream}\n")),
+            match (answer.live, answer.recording) {
+                (_, true) => admin.print(&answer.json, &format!("recording {stream}\n")),
                 (false, false) => {
                     let text = "is not published now. It is recorded as soon as it is";
-                    admin.print(&answer, &format!("{stream} {text}\n"))
+                    admin.print(&answer.json, &format!("{stream} {text}\n"))
                 }
                 (true, false) => {
                     let why = "is live, but its origin does not record it: see the log of that";
@@ -153,7 +154,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Stop { stream, admin } => {
             let answer = order(stream, false, admin).await?;
-            admin.print(&answer, &format!("{stream} is recorded no longer\n"))
+            admin.print(&answer.json, &format!("{stream} is recorded no longer\n"))
         }
         Command::End { stream, admin } => sessions::end(stream, admin).await,
         Command::Sessions { stream, admin } => sessions::list(stream, admin).await,
@@ -192,46 +193,48 @@ async fn run(command: &Command) -> Result<(), Failure> {
             if let Some(session) = only.of(stream) {
                 return session.delete(admin).await;
             }
-            let target = format!("/recordings/{}", encode(stream));
-            let answer = admin.api(Method::DELETE, &target, None).await?;
-            admin.print(&answer, &format!("deleted {stream}\n"))
+            let answer = admin
+                .ask(DeleteRecording {
+                    stream: stream.as_str().into(),
+                })
+                .await?;
+            admin.print(&answer.json, &format!("deleted {stream}\n"))
         }
     }
 }
 
-/// All recordings, as an array.
-async fn list(admin: &Admin) -> Result<Value, Failure> {
-    Ok(admin
-        .all_pages("recordings", "limit=100000&scan=true")
-        .await?["recordings"]
-        .take())
+async fn list(admin: &Admin) -> Result<Vec<Answer<RecordingSummary>>, Failure> {
+    let route = |after| ListRecordings {
+        query: (PageQuery::longest(after), RecordingsQuery { scan: true }),
+    };
+    let all = admin.all_pages(route, "recordings", |it| {
+        Listed::new(it.recordings, it.paging.next, Vec::new())
+    });
+    Ok(all.await?.items)
 }
 
 /// Says whether a stream is recorded from now on.
-async fn order(stream: &str, record: bool, admin: &Admin) -> Result<Value, Failure> {
-    let target = format!("/recordings/{}", encode(stream));
-    admin
-        .api(Method::POST, &target, Some(json!({ "record": record })))
-        .await
+async fn order(
+    stream: &str,
+    record: bool,
+    admin: &Admin,
+) -> Result<Answer<RecordingState>, Failure> {
+    let (stream, body) = (stream.into(), RecordSwitch { record });
+    admin.ask(Record { stream, body }).await
 }
 
-fn table(answer: &Value) -> String {
-    let recordings = answer["recordings"]
-        .as_array()
-        .map_or(&[][..], Vec::as_slice);
+fn table(recordings: &[Answer<RecordingSummary>]) -> String {
     if recordings.is_empty() {
         return "nothing is recorded\n".to_owned();
     }
     let mut text = format!("{:>10} {:>9}  stream\n", "duration", "MB");
     for recording in recordings {
-        let millis = recording["seconds"].as_u64().unwrap_or_default() * 1_000;
-        let duration = clock(model::MediaTime(millis));
-        let megabytes = recording["bytes"].as_f64().unwrap_or_default() / 1e6;
-        let stream = recording["stream"].as_str().unwrap_or_default();
-        let more = match recording["recording"].as_bool() {
-            Some(true) => " (recording)",
-            Some(false) | None if recording["importing"] == true => " (import not finished)",
-            Some(false) | None => "",
+        let duration = clock(model::MediaTime(recording.seconds * 1_000));
+        let (megabytes, stream) = (recording.bytes as f64 / 1e6, &recording.stream);
+        let more = match (recording.recording, recording.importing) {
+            (true, _) => " (recording)",
+            (false, true) => " (import not finished)",
+            (false, false) => "",
         };
         text.push_str(&format!(
             "{duration:>10} {megabytes:>9.1}  {stream}{more}\n"

@@ -16,7 +16,7 @@ use serde_json::json;
 use self::folders::Folders;
 use crate::backup::labelled;
 use crate::backup::stored::{self, Bases, Stored};
-use crate::columns::text;
+use crate::columns::{optional, text};
 use cli_exit::{self as exit, Failure};
 
 /// Make the data folder of a server, or of the first origin of a new cluster, from a backup.
@@ -100,7 +100,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
             return Err(backup.location.unusable(format!("{why}; {hint}")));
         }
         if missing.count > 0 {
-            let (count, first) = (missing.count, text(&json!(missing.first.first())));
+            let (count, first) = (missing.count, optional(missing.first.first()));
             return Err(backup.location.unusable(format!(
                 "the backup is incomplete: {count} of its recordings, segments or files could not be read, such as {first}; {PARTIAL}"
             )));
@@ -202,7 +202,7 @@ impl Run<'_> {
             Err(why) if stored::is_lasting(&why) => {
                 let why = format!("{}: {}", what(), exit::message(&why));
                 if !self.flags.partial {
-                    let why = text(&why.into());
+                    let why = text(&why);
                     return Err(Failure::Unhealthy(format!("{why}; {PARTIAL}")));
                 }
                 self.missing.push(why);
@@ -217,7 +217,7 @@ impl Run<'_> {
             location, manifest, ..
         } = self.backup;
         let state = State::read(self.state).ok_or_else(|| {
-            let version = text(&manifest.version.as_str().into());
+            let version = text(&manifest.version);
             location.unusable(format!(
                 "this release cannot read its state, which is from release {version}"
             ))
@@ -254,8 +254,8 @@ impl Run<'_> {
             ),
             None => format!("verified {what}\n"),
         };
-        lines += &labelled("warning", &answer["warnings"]);
-        lines += &labelled("missing", &answer["missing"]);
+        lines += &labelled("warning", &warnings);
+        lines += &labelled("missing", &self.missing.first);
         exit::print_as(self.flags.json, &answer, &lines)
     }
 }

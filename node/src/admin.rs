@@ -1,52 +1,39 @@
-//! The admin interface: an HTTP listener for operators.
-//!
-//! | path | served by |
-//! |---|---|
-//! | `/api/v1/node…` | this node: its status, its drain and traces of its streams (`own`) |
-//! | the rest of `/api/v1` | [`Admin::api`], for the whole cluster; see `proto/api/openapi.json` |
-//! | `/` | the console |
-//! | `/view/SECRET/…` | [`Admin::viewers`], for the console's player (`view`) |
-//! | `/status`, `/drain`, `/trace`, `/kick`, `/keys`, `/apps`, `/recordings` | adapters to `/api/v1` (`adapters`) |
-//!
-//! Without a token it listens on the loopback only, which [`Settings::validate`] checks, and
-//! refuses requests from other web pages than the console, through proxies, and for foreign host names. With a token, each
-//! request must carry it: `Authorization: Bearer …`. Wrong tokens are rate-limited by address.
+//! The settings and the tokens of the admin interface. The crate in `node/admin` serves it.
 
-mod adapters;
-mod api;
-pub mod bodies;
-mod call;
-mod console;
-mod events;
-mod guard;
 mod keys;
-mod own;
-mod view;
 
 use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use axum::Router;
 use problems::Code;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
-pub use self::adapters::plain_status;
-pub use self::api::{SEGMENT_MAX, VERSION};
-pub use self::call::{Api, ApiCall, ApiReply, Content};
-pub use self::guard::Tokens;
-use self::guard::{Guard, LONG_TOKEN, is_long};
 pub use self::keys::new_key;
-pub use self::view::Preview;
-use self::view::View;
 use crate::config::{Invalid, Secret, Validate};
-use crate::http::Server;
 use crate::limits::TOKEN_FILE;
 use crate::problems::{LastError, Problems};
-use crate::shutdown::Drain;
-use crate::task::Boxed;
+
+/// The version of this program.
+pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Characters of a token that cannot be found by trying. A shorter one gets a warning.
+const LONG_TOKEN: usize = 16;
+
+/// The tokens of the admin interface.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Tokens {
+    /// Allows everything.
+    pub admin: Option<Secret>,
+    /// Allows only reading.
+    pub reader: Option<Secret>,
+}
+
+/// Whether a token is too long to be found by trying.
+#[must_use]
+pub fn is_long(token: &Secret) -> bool {
+    token.expose().chars().count() >= LONG_TOKEN
+}
 
 /// The table `admin` of a configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -203,83 +190,6 @@ pub enum Error {
     },
 }
 
-/// Returns the status of a process, as a JSON object.
-pub type Status = Arc<dyn Fn() -> Boxed<'static, Value> + Send + Sync>;
-
-/// Traces so many of the next key frames of a stream through the cluster.
-pub type Trace = Arc<dyn Fn(String, u32) -> Boxed<'static, ApiReply> + Send + Sync>;
-
-/// Returns how much work is left.
-pub type Left = Arc<dyn Fn() -> usize + Send + Sync>;
-
-/// What the admin interface serves.
-#[derive(Clone)]
-pub struct Admin {
-    /// The name of this node.
-    pub node: String,
-    /// Answers the requests about the whole cluster.
-    pub api: Api,
-    /// Started by `POST /node/drain`.
-    pub drain: Drain,
-    /// The work left, for `/node/drain`.
-    pub left: Left,
-    /// Answers `GET /node`.
-    pub status: Status,
-    /// Answers `POST /node/traces`, at edges.
-    pub trace: Option<Trace>,
-    /// The pages and streams for viewers, at edges.
-    pub viewers: Option<Router>,
-}
-
-impl std::fmt::Debug for Admin {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Admin").finish_non_exhaustive()
-    }
-}
-
-impl Admin {
-    /// Binds the listener, if one is configured.
-    ///
-    /// # Errors
-    /// The token's file cannot be read, or the system refuses the address.
-    pub async fn bind(self, settings: &Settings) -> Result<Option<Server>, Error> {
-        let Some(addr) = settings.listen else {
-            return Ok(None);
-        };
-        let router = self.router(settings.tokens()?);
-        match Server::bind(addr, router).await {
-            Ok(server) => Ok(Some(server)),
-            Err(source) => Err(Error::Listen { addr, source }),
-        }
-    }
-
-    /// The console and the API for the public ports of an edge, if that is configured. They lack `/node`: a load balancer
-    /// chooses the edge that a request reaches.
-    ///
-    /// # Errors
-    /// The file of a token cannot be read.
-    pub fn public_routes(&self, settings: &Settings) -> Result<Option<Router>, Error> {
-        const PREFIX: &str = "/selvage/admin";
-        if !settings.public || settings.token_file.is_none() {
-            return Ok(None);
-        }
-        let api = api::routes(PREFIX, &self.node, None, own::refuse(self.api.clone()));
-        let guarded = Guard::new(settings.tokens()?).protect(api, true);
-        Ok(Some(guarded.merge(console::routes(PREFIX))))
-    }
-
-    fn router(mut self, tokens: Tokens) -> Router {
-        let view = self.viewers.take().and_then(View::new);
-        let view_path = view.as_ref().map(View::path);
-        let (node, api) = (self.node.clone(), own::serve(self));
-        let guard = Guard::new(tokens);
-        console::routes("")
-            .merge(guard.protect(api::routes("", &node, view_path, api.clone()), true))
-            .merge(view.map_or_else(Router::new, View::routes))
-            .merge(guard.protect(adapters::routes(api), false))
-    }
-}
-
 /// Reads a token and trims surrounding space, such as the final newline that editors add.
 ///
 /// # Errors
@@ -322,135 +232,7 @@ fn token_of(key: &'static str, path: &Path) -> Result<Secret, Error> {
 
 #[cfg(test)]
 mod tests {
-    use axum::body::Body;
-    use axum::extract::Request;
-    use axum::http::{HeaderValue, StatusCode};
-    use serde_json::json;
-    use tower::ServiceExt as _;
-
     use super::*;
-
-    fn tokens() -> Tokens {
-        Tokens {
-            admin: Some(Secret::new("open")),
-            reader: Some(Secret::new("look")),
-        }
-    }
-
-    fn admin(drain: &Drain) -> Admin {
-        Admin {
-            node: "edge-0".into(),
-            api: Arc::new(|_| Box::pin(std::future::ready(ApiReply::new(200, &().into())))),
-            drain: drain.clone(),
-            left: Arc::new(|| 3),
-            status: Arc::new(|| Box::pin(std::future::ready(json!({})))),
-            viewers: None,
-            trace: Some(Arc::new(|stream, frames| {
-                Box::pin(std::future::ready(match frames {
-                    0 => ApiReply::error(404, "not_found", &stream),
-                    _ => ApiReply::new(200, &json!({ "stream": stream })),
-                }))
-            })),
-        }
-    }
-
-    #[tokio::test]
-    async fn the_public_ports_have_no_routes_of_the_node() {
-        let (drain, folder) = (Drain::new(), tempfile::tempdir().unwrap());
-        let token_file = folder.path().join("token");
-        std::fs::write(&token_file, "open").unwrap();
-        let settings = Settings {
-            token_file: Some(token_file),
-            public: true,
-            ..Settings::default()
-        };
-        let router = admin(&drain).public_routes(&settings).unwrap().unwrap();
-        let bearing = &[("authorization", "Bearer open")];
-        for (method, path, status) in [
-            ("GET", "nodes", 200),
-            ("GET", "node", 403),
-            ("POST", "node/drain", 403),
-        ] {
-            let path = format!("/selvage/admin/api/v1/{path}");
-            assert_eq!(ask(&router, method, &path, bearing).await, status, "{path}");
-        }
-        assert!(!drain.is_draining());
-    }
-
-    #[tokio::test]
-    async fn tracing_frames_needs_the_token() {
-        let router = admin(&Drain::new()).router(tokens());
-        assert_eq!(ask(&router, "POST", "/trace/live/a", &[]).await, 401);
-        let bearing = &[("authorization", "Bearer open")];
-        let path = "/trace/live/a?frames=2";
-        assert_eq!(ask(&router, "POST", path, bearing).await, 200);
-        assert_eq!(ask(&router, "GET", path, bearing).await, 405);
-        let none = "/trace/live/a?frames=0";
-        assert_eq!(ask(&router, "POST", none, bearing).await, 404);
-    }
-
-    async fn ask(router: &Router, method: &str, path: &str, with: &[(&str, &str)]) -> StatusCode {
-        let mut request = Request::builder().method(method).uri(path);
-        for (name, value) in with {
-            request = request.header(*name, HeaderValue::from_str(value).unwrap());
-        }
-        let request = request.body(Body::empty()).unwrap();
-        router.clone().oneshot(request).await.unwrap().status()
-    }
-
-    #[tokio::test]
-    async fn starting_a_drain_needs_the_token() {
-        let drain = Drain::new();
-        let router = admin(&drain).router(tokens());
-        for with in [
-            &[][..],
-            &[("authorization", "Bearer opem")],
-            &[("authorization", "Bearer opens")],
-            &[("authorization", "open")],
-        ] {
-            let answered = ask(&router, "POST", "/drain", with).await;
-            assert_eq!(answered, StatusCode::UNAUTHORIZED, "{with:?}");
-        }
-        assert!(!drain.is_draining());
-        let bearing = &[("authorization", "Bearer open")];
-        assert_eq!(ask(&router, "GET", "/status", bearing).await, 200);
-        assert_eq!(ask(&router, "POST", "/drain", bearing).await, 202);
-        assert!(drain.is_draining());
-    }
-
-    #[tokio::test]
-    async fn the_second_token_only_reads_the_api() {
-        let router = admin(&Drain::new()).router(tokens());
-        let reader = &[("authorization", "Bearer look")];
-        for (method, path, status) in [
-            ("GET", "/api/v1/keys", 200),
-            ("POST", "/api/v1/keys", 403),
-            ("DELETE", "/api/v1/keys/a", 403),
-            ("POST", "/drain", 403),
-            ("GET", "/api/v1/node/drain", 200),
-            ("POST", "/api/v1/node/drain", 403),
-            ("POST", "/api/v1/node/traces", 403),
-            ("POST", "/api/v1/apps/chat/deploy", 403),
-            ("PUT", "/api/v1/segments/a.flv?stream=live/a", 403),
-            ("GET", "/keys", 200),
-            ("GET", "/recordings/live/api/v1/a", 403),
-        ] {
-            assert_eq!(ask(&router, method, path, reader).await, status, "{path}");
-            assert_eq!(ask(&router, method, path, &[]).await, 401, "{path}");
-        }
-        assert_eq!(ask(&router, "GET", "/", &[]).await, 200);
-    }
-
-    #[tokio::test]
-    async fn a_page_on_the_same_machine_cannot_ask() {
-        let drain = Drain::new();
-        let router = admin(&drain).router(Tokens::default());
-        let page = &[("origin", "http://example.org")];
-        let answered = ask(&router, "POST", "/drain", page).await;
-        assert_eq!(answered, StatusCode::FORBIDDEN);
-        assert!(!drain.is_draining());
-        assert_eq!(ask(&router, "POST", "/drain", &[]).await, 202);
-    }
 
     #[test]
     fn who_listens_to_all_needs_a_token() {

@@ -28,8 +28,7 @@ pub use budget::subscriber;
 
 pub use self::activity::Work;
 pub use self::client::{ClientSettings, client, read_body};
-pub(crate) use self::listener::Priority;
-pub use self::listener::{Server, Slot, accept};
+pub use self::listener::{Priority, Server, Slot, accept};
 pub use self::local::{has_local_host, is_forwarded};
 pub use self::server::{ClientAddr, serve};
 pub use self::socket::{Connection, Hooks, Io};

@@ -29,7 +29,7 @@
 //! | [`telemetry`] | logs, traces, and the context passed between processes |
 //! | [`tls`] | certificates that are replaced at run time |
 //! | [`certificate`] | a self-signed certificate for development, kept on disk |
-//! | [`admin`] | the interface for operators |
+//! | [`admin`] | the settings and tokens of the interface for operators |
 //! | [`health`] | health for orchestrators |
 //! | [`http`] | the HTTP server and the HTTP client |
 //! | [`problems`](mod@problems) | the problems and events of this node |

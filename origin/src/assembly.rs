@@ -8,7 +8,6 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 
 use model::{NameError, NodeId, OriginId};
-use node::admin::Admin;
 use node::check::Findings;
 use node::health::{Health, Server};
 use node::link::{Address, Admission, Listener, Mutual};
@@ -17,6 +16,7 @@ use node::problems::Problems;
 use node::reload::Followed;
 use node::resolve::Entry;
 use node::shutdown::Drain;
+use node_admin::Admin;
 use tokio::sync::watch;
 
 use crate::metrics;
@@ -334,7 +334,7 @@ impl Origin {
             Arc::new(move || {
                 let (hub, raft) = (Arc::clone(&hub), raft.clone());
                 let exposure = exposure.clone();
-                Box::pin(async move { status::json(&raft, &hub, &exposure).await })
+                Box::pin(async move { status::describe(&raft, &hub, &exposure).await })
             }),
         )
     }
@@ -366,7 +366,7 @@ impl Origin {
 
     /// The admin API, which answers once the origin runs.
     #[must_use]
-    pub fn api(&self) -> node::admin::Api {
+    pub fn api(&self) -> node_admin::Api {
         self.admin_interface().api
     }
 

@@ -1,11 +1,11 @@
-//! The status of the cluster for operators, as JSON.
+//! The status of the cluster for operators.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use api::response::{EdgeLoad, Member, NodeDetails, OriginStatus, StreamPlacement, UncarriedTrack};
 use fabric::v1::ClusterStatus;
 use node::link::Admission;
-use serde_json::{Value, json};
 
 use hub::Hub;
 use origin_raft::RaftHandle;
@@ -31,88 +31,62 @@ impl Exposure {
 }
 
 /// The cluster as this origin sees it.
-pub(crate) async fn json(raft: &RaftHandle, hub: &Arc<Hub>, exposure: &Exposure) -> Value {
-    let status = match raft.status(false).await {
-        Ok(status) => status,
-        Err(status) => return json!({"error": status.message()}),
-    };
+pub(crate) async fn describe(
+    raft: &RaftHandle,
+    hub: &Arc<Hub>,
+    exposure: &Exposure,
+) -> Result<NodeDetails, String> {
+    let status = raft.status(false).await;
+    let status = status.map_err(|why| why.message().to_owned())?;
     let streams = raft.streams(STREAMS_MAX).await.unwrap_or_default();
-    let streams: Vec<Value> = streams
-        .iter()
-        .map(|(key, state)| {
-            json!({
-                "stream": key.to_string(),
-                "epoch": state.epoch.0,
-                "edge": state.holder.as_ref().map(|holder| holder.edge.as_str()),
-                "origin": state.origin.as_ref().map(|origin| origin.as_str()),
-            })
-        })
-        .collect();
-    let edges: Vec<Value> = hub
-        .links()
-        .edges()
-        .iter()
-        .map(|(edge, load)| {
-            json!({
-                "edge": edge.as_str(),
-                "connections": load.connections,
-                "viewers": load.viewers,
-                "published": load.published,
-                "watched": load.watched,
-            })
-        })
-        .collect();
-    let mut status = json!({
-        "node": status.name,
-        "role": "origin",
-        "term": status.term,
-        "committed": status.committed,
-        "applied": status.applied,
-        "origins": members(&status),
-        "edges": edges,
-        "streams": streams,
-        "tracks_not_in_hls": uncarried_tracks(hub),
-        "links_without_secret": exposure.admission.without_secret(),
+    let streams = streams.iter().map(|(key, state)| StreamPlacement {
+        stream: key.to_string(),
+        epoch: state.epoch.0,
+        edge: state.holder.as_ref().map(|it| it.edge.as_str().to_owned()),
+        origin: state.origin.as_ref().map(|it| it.as_str().to_owned()),
     });
-    if let Some(warning) = exposure.warning {
-        status["warning"] = warning.into();
-    }
-    status
+    let loads = hub.links().edges();
+    let edges = loads.iter().map(|(edge, load)| EdgeLoad {
+        edge: edge.as_str().to_owned(),
+        connections: load.connections,
+        viewers: load.viewers,
+        published: load.published,
+        watched: load.watched,
+    });
+    Ok(NodeDetails::Origin(OriginStatus {
+        term: status.term,
+        committed: status.committed,
+        applied: status.applied,
+        origins: members(&status),
+        edges: edges.collect(),
+        streams: streams.collect(),
+        tracks_not_in_hls: uncarried_tracks(hub),
+        links_without_secret: exposure.admission.without_secret(),
+        warning: exposure.warning,
+    }))
 }
 
-fn uncarried_tracks(hub: &Hub) -> Vec<Value> {
+fn uncarried_tracks(hub: &Hub) -> Vec<UncarriedTrack> {
     let tracks = hub.uncarried_tracks().into_iter().take(STREAMS_MAX);
-    let rows = tracks.map(|(key, track)| {
-        json!({
-            "stream": key.to_string(),
-            "kind": track.kind_name(),
-            "track": track.id,
-            "codec": flv::codec_name(track.codec),
-        })
+    let rows = tracks.map(|(key, track)| UncarriedTrack {
+        stream: key.to_string(),
+        kind: track.kind_name(),
+        track: track.id,
+        codec: flv::codec_name(track.codec),
     });
     rows.collect()
 }
 
-fn members(status: &ClusterStatus) -> Vec<Value> {
+fn members(status: &ClusterStatus) -> Vec<Member> {
+    // Only the leader knows the progress of the others.
     let leads = status.leader == status.node;
-    let members = status.members.iter();
-    members
-        .map(|member| {
-            let role = match (member.node == status.leader, member.voter) {
-                (true, _) => "leader",
-                (false, true) => "voter",
-                (false, false) => "learner",
-            };
-            // Only the leader knows the progress of the others.
-            let lag = leads.then(|| status.last.saturating_sub(member.matched));
-            json!({
-                "name": member.name,
-                "number": member.node,
-                "address": member.address,
-                "role": role,
-                "active": leads.then_some(member.active),
-                "lag": lag,
-            })
-        })
-        .collect()
+    let members = status.members.iter().map(|member| Member {
+        name: member.name.clone(),
+        number: member.node,
+        address: member.address.clone(),
+        role: api::cluster::role(status, member).into(),
+        active: leads.then_some(member.active),
+        lag: leads.then(|| status.last.saturating_sub(member.matched)),
+    });
+    members.collect()
 }

@@ -4,11 +4,12 @@ use std::io::Read as _;
 use std::path::PathBuf;
 
 use amf::Value;
+use api::Route as _;
+use api::input::{self, Texts};
+use api::routes::ImportObject;
 use client::{NetConnection, ObjectKind, Options, SharedObject, Target};
-use http::Method;
-use model::url::encode;
 use origin::StoredObject;
-use serde_json::{Map, json};
+use serde_json::json;
 
 use super::DEPLOY_PATIENCE;
 use crate::operate::Admin;
@@ -53,17 +54,17 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     for file in &files {
         let outcome = match request(file, from.as_ref(), flags).await {
             Ok(body) => {
-                let target = format!("/apps/{}/import", encode(app));
-                let body = body.to_string().into();
-                let reply = flags
-                    .admin
-                    .call(DEPLOY_PATIENCE, Method::POST, &target, body);
-                reply.await?.value()
+                let call = ImportObject {
+                    name: app.to_owned(),
+                    body,
+                }
+                .call();
+                ImportObject::response(&flags.admin.call(DEPLOY_PATIENCE, call).await?)
             }
             Err(why) => Err(why),
         };
         let (result, error) = match outcome {
-            Ok(answer) if answer["changed"] == true => ("imported", None),
+            Ok(answer) if answer.changed => ("imported", None),
             Ok(_) => ("unchanged", None),
             Err(why) => ("failed", Some(why)),
         };
@@ -89,7 +90,7 @@ async fn request(
     file: &StoredObject,
     from: Option<&Target>,
     flags: &Flags,
-) -> Result<serde_json::Value, String> {
+) -> Result<input::StoredObject, String> {
     let name = file.name(&flags.instance);
     let (instance, object) = name.ok_or("its path is not sharedobjects/INSTANCE/NAME.fso")?;
     let slots = match from {
@@ -103,21 +104,20 @@ async fn request(
         }
         None => read(file)?,
     };
-    let mut texts = Map::new();
+    let mut texts = Texts::default();
     for (name, value) in slots {
         let bytes =
             amf::amf0::write_all(&[value]).map_err(|why| format!("slot {name:?}: {why}"))?;
-        texts.insert(
-            name,
-            bytes
-                .iter()
-                .copied()
-                .map(char::from)
-                .collect::<String>()
-                .into(),
-        );
+        texts
+            .0
+            .insert(name, bytes.iter().copied().map(char::from).collect());
     }
-    Ok(json!({ "instance": instance, "object": object, "slots": texts, "replace": flags.replace }))
+    Ok(input::StoredObject {
+        instance: Some(instance.into()),
+        object: object.into(),
+        slots: texts,
+        replace: flags.replace,
+    })
 }
 
 /// Adds an instance to the application of a URL, which may have a query.

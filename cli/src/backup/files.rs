@@ -4,27 +4,22 @@
 
 use std::collections::BTreeMap;
 
-use api::Backup;
+use api::input::FileQuery;
+use api::routes::GetApplicationFile;
 use archive::{Item, Name};
 
 use super::Run;
-use super::source::{Error, malformed};
-use crate::json::items;
+use super::source::Error;
 use cli_exit::Failure;
 
 pub(super) async fn copy(run: &mut Run<'_>, origins: &[String]) -> Result<(), Failure> {
     let mut newest = BTreeMap::new();
     for origin in origins {
-        let request = |page| Backup::Files {
-            origin: origin.clone(),
-            page,
-        };
-        match run.source.list("files", request).await {
+        match run.source.files(origin).await {
             Ok(all) => {
-                for file in items(&all["files"]) {
-                    let path = file["path"].as_str().ok_or_else(malformed)?;
-                    let found = (file["changed_ms"].as_u64(), origin);
-                    let known = newest.entry(path.to_owned()).or_insert(found);
+                for file in all {
+                    let found = (file.changed_ms, origin);
+                    let known = newest.entry(file.path).or_insert(found);
                     *known = found.max(*known);
                 }
             }
@@ -49,13 +44,12 @@ pub(super) async fn copy(run: &mut Run<'_>, origins: &[String]) -> Result<(), Fa
 async fn copy_one(run: &mut Run<'_>, origin: &str, path: &str) -> Result<(), Failure> {
     let mut parts = Vec::new();
     for part in 0.. {
-        let (origin, path) = (origin.to_owned(), path.to_owned());
-        let request = Backup::File {
-            origin,
-            path: path.clone(),
+        let query = FileQuery {
+            origin: origin.into(),
+            path: path.into(),
             part,
         };
-        let read = match run.source.part(&request).await {
+        let read = match run.source.ask(GetApplicationFile { query }).await {
             Ok(read) => read,
             // Its script has removed it.
             Err(Error::Status(404, _)) => return Ok(()),
@@ -65,10 +59,13 @@ async fn copy_one(run: &mut Run<'_>, origin: &str, path: &str) -> Result<(), Fai
             }
             Err(Error::Fatal(failure)) => return Err(failure),
         };
-        let name = Name::File { part, path };
-        let extent = run.output.append(&name, &read.data).await?;
+        let name = Name::File {
+            part: part.into(),
+            path: path.to_owned(),
+        };
+        let extent = run.output.append(&name, &read.data.0).await?;
         parts.push(Item { name, extent });
-        if read.is_last {
+        if read.last {
             break;
         }
     }

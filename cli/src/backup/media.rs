@@ -3,14 +3,13 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-use api::Backup;
 use archive::{Extent, Item, Name};
 use model::{StreamKey, VhostName};
 use recording::Piece;
 
+use super::Run;
 use super::source::{Error, malformed};
 use super::stored::describe;
-use super::{Run, texts};
 use cli_exit::Failure;
 
 /// How often a recording is listed while it changes or a store is slow, and the pause between two rounds.
@@ -221,10 +220,10 @@ impl Media {
 
 /// The streams that may have a recording, and the origins that have not named theirs.
 async fn streams(run: &Run<'_>) -> Result<(Vec<StreamKey>, Vec<String>), Failure> {
-    let all = run.source.list("streams", Backup::Streams).await?;
+    let all = run.source.streams().await?;
     let key = |path: &String| StreamKey::at_path(VhostName::default_vhost(), path);
-    let keys: Result<_, _> = texts(&all["streams"]).iter().map(key).collect();
-    Ok((keys.map_err(|_| malformed())?, texts(&all["silent"])))
+    let keys: Result<_, _> = all.items.iter().map(key).collect();
+    Ok((keys.map_err(|_| malformed())?, all.silent))
 }
 
 /// The inner error says why the cluster cannot list this recording.
@@ -233,28 +232,20 @@ async fn list(
     key: &StreamKey,
     open: bool,
 ) -> Result<Result<Listing, String>, Failure> {
-    let request = |page| Backup::Segments {
-        stream: key.clone(),
-        open,
-        page,
-    };
-    let all = match run.source.list("segments", request).await {
+    let all = match run.source.segments(key, open).await {
         Ok(all) => all,
         // If the whole cluster is unavailable, all other recordings would fail, too.
         Err(Error::Status(503, why)) => return streams(run).await.map(|_| Err(why)),
         Err(error) => return Err(error.into()),
     };
-    let stored: Result<_, _> = texts(&all["segments"])
-        .iter()
-        .map(|it| it.parse())
-        .collect();
-    let open = all["open"].as_str().map(str::parse).transpose();
+    let stored: Result<_, _> = all.segments.iter().map(|it| it.parse()).collect();
+    let open = all.open.as_deref().map(str::parse).transpose();
     Ok(Ok(Listing {
         stored: stored.map_err(|_| malformed())?,
         open: open.map_err(|_| malformed())?,
-        is_live: all["live"] == true,
-        silent: texts(&all["silent"]),
-        is_recorded: all["recording"] == true,
-        is_complete: all["complete"] == true,
+        is_live: all.live,
+        silent: all.silent,
+        is_recorded: all.recording,
+        is_complete: all.complete,
     }))
 }

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use api::{Backup, Page};
-use base64::Engine as _;
+use api::input::{OriginQuery, PageQuery, StoredSegmentsQuery};
+use api::response::{ApplicationFile, Role, StoredSegments};
+use api::routes::{
+    GetRole, GetSegment, ListApplicationFiles, ListStoredSegments, ListStoredStreams,
+};
+use api::{ApiCall, ApiReply, Route};
 use bytes::Bytes;
-use http::Method;
 use model::StreamKey;
-use node::admin::{ApiReply, bodies};
 use recording::Piece;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 
-use crate::json::items;
-use crate::operate::Admin;
+use crate::operate::{Admin, Listed};
 use cli_exit::Failure;
 
 /// How long one request may take. An edge gives an origin 20 s.
@@ -29,12 +30,6 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// The admin API of a node.
 #[derive(Clone, Copy)]
 pub(super) struct Source<'a>(&'a Admin);
-
-/// A part of the state or of a file.
-pub(super) struct Part {
-    pub(super) data: Vec<u8>,
-    pub(super) is_last: bool,
-}
 
 /// Why a request has no result.
 pub(super) enum Error {
@@ -56,12 +51,7 @@ impl From<Error> for Failure {
 impl<'a> Source<'a> {
     /// Checks that the node answers, and that the token may read everything.
     pub(super) async fn connect(admin: &'a Admin) -> Result<Self, Failure> {
-        let role = admin.call(NODE_TIMEOUT, Method::GET, "/role", Bytes::new());
-        let role = role.await?;
-        let role = role
-            .value()
-            .map_err(|why| Error::Status(role.status, why))?;
-        match role["role"] == "admin" {
+        match admin.ask_within(NODE_TIMEOUT, GetRole {}).await?.role == Role::Admin {
             true => Ok(Self(admin)),
             false => Err(Failure::Unhealthy(
                 "a backup needs the admin token; this token may only read".to_owned(),
@@ -69,61 +59,75 @@ impl<'a> Source<'a> {
         }
     }
 
-    pub(super) async fn ask(self, request: &Backup) -> Result<Value, Error> {
-        let method = match request == &Backup::Begin {
-            true => Method::POST,
-            false => Method::GET,
-        };
-        // A backup goes on without the files of a silent origin, and each attempt waits for it.
-        let answers = match request {
-            Backup::Files { .. } => 2,
-            Backup::Begin
-            | Backup::State { .. }
-            | Backup::Streams(_)
-            | Backup::Segments { .. }
-            | Backup::File { .. } => ATTEMPTS,
-        };
-        let reply = self.call(method, &request.target(), answers).await?;
-        serde_json::from_slice(&reply.body).map_err(|_| malformed())
+    pub(super) async fn ask<R>(self, route: R) -> Result<R::Response, Error>
+    where
+        R: Route<Response: DeserializeOwned>,
+    {
+        R::response(&self.call(route.call(), ATTEMPTS).await?).map_err(|_| malformed())
     }
 
-    /// The last page of a list, with the items of all pages in `field`.
-    pub(super) async fn list(
-        self,
-        field: &str,
-        request: impl Fn(Page) -> Backup,
-    ) -> Result<Value, Error> {
-        let (mut all, mut after, mut is_complete) = (Vec::new(), String::new(), true);
+    /// The streams that may have a recording.
+    pub(super) async fn streams(self) -> Result<Listed<String>, Error> {
+        let mut all = Listed::default();
         loop {
-            let limit = Backup::PAGE_MAX;
-            let mut page = self.ask(&request(Page { after, limit })).await?;
-            all.extend(items(&page[field]).cloned());
-            is_complete &= page["complete"] != false;
-            match (page["next"].as_str(), page.is_object()) {
-                (Some(next), _) => after = next.to_owned(),
-                (None, false) => return Err(malformed()),
-                (None, true) => {
-                    (page[field], page["complete"]) = (all.into(), is_complete.into());
-                    return Ok(page);
-                }
+            let query = PageQuery::longest(all.next.take());
+            let page = self.ask(ListStoredStreams { query }).await?;
+            all.append(Listed::new(page.streams, page.paging.next, page.silent));
+            if all.next.is_none() {
+                return Ok(all);
             }
         }
     }
 
-    pub(super) async fn part(self, request: &Backup) -> Result<Part, Error> {
-        let part = self.ask(request).await?;
-        let data = part["data"].as_str().ok_or_else(malformed)?;
-        let data = base64::engine::general_purpose::STANDARD.decode(data);
-        Ok(Part {
-            data: data.map_err(|_| malformed())?,
-            is_last: part["last"].as_bool().ok_or_else(malformed)?,
-        })
+    /// The last page of a recording's segments, with the segments of all pages.
+    pub(super) async fn segments(
+        self,
+        key: &StreamKey,
+        open: bool,
+    ) -> Result<StoredSegments, Error> {
+        let (mut segments, mut after, mut complete) = (Vec::new(), None, true);
+        loop {
+            let stream = key.path().as_str().into();
+            let query = (
+                stream,
+                StoredSegmentsQuery { open },
+                PageQuery::longest(after),
+            );
+            let mut page = self.ask(ListStoredSegments { query }).await?;
+            segments.append(&mut page.segments);
+            complete &= page.complete;
+            after = page.paging.next.take();
+            if after.is_none() {
+                return Ok(StoredSegments {
+                    segments,
+                    complete,
+                    ..page
+                });
+            }
+        }
+    }
+
+    /// The files that applications have written at an origin.
+    pub(super) async fn files(self, origin: &str) -> Result<Vec<ApplicationFile>, Error> {
+        let (mut files, mut after) = (Vec::new(), None);
+        loop {
+            let origin = origin.into();
+            let query = (OriginQuery { origin }, PageQuery::longest(after));
+            // A backup goes on without the files of a silent origin, and each attempt waits for it.
+            let reply = self.call(ListApplicationFiles { query }.call(), 2).await?;
+            let page = ListApplicationFiles::response(&reply).map_err(|_| malformed())?;
+            files.extend(page.files);
+            after = page.paging.next;
+            if after.is_none() {
+                return Ok(files);
+            }
+        }
     }
 
     /// The verified file of a segment. The caller repeats a request that the cluster has answered with an error.
     pub(super) async fn segment(self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Error> {
-        let target = bodies::segments(&key.path(), Some(&piece.to_string()));
-        let file = self.call(Method::GET, &target, 1).await?.body;
+        let (name, query) = (piece.to_string(), key.path().as_str().into());
+        let file = self.call(GetSegment { name, query }.call(), 1).await?.body;
         match api::recordings::check_segment(piece, &file) {
             Ok(()) => Ok(file),
             Err(_) => Err(Error::Status(502, "it has arrived damaged".to_owned())),
@@ -131,18 +135,14 @@ impl<'a> Source<'a> {
     }
 
     /// `answers` is how many responses with status 503 end the attempts.
-    async fn call(self, method: Method, target: &str, answers: usize) -> Result<ApiReply, Error> {
+    async fn call(self, call: ApiCall, answers: usize) -> Result<ApiReply, Error> {
         let mut attempt = 1;
         loop {
-            match self
-                .0
-                .call(TIMEOUT, method.clone(), target, Bytes::new())
-                .await
-            {
+            match self.0.call(TIMEOUT, call.clone()).await {
                 Ok(reply) if reply.status == 200 => return Ok(reply),
                 Ok(reply) if reply.status == 503 && attempt < answers => {}
                 Ok(reply) => {
-                    let why = reply.value().err();
+                    let why = reply.success().err();
                     let why = why.unwrap_or_else(|| format!("status {}", reply.status));
                     return Err(Error::Status(reply.status, why));
                 }

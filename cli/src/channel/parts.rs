@@ -5,16 +5,16 @@ use std::io::{Read as _, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use api::response::PosterFile;
-use http::Method;
-use model::url::encode;
-use serde_json::{Value, json};
+use api::input::{ChannelName, NewDestination, NewLink, Number, PushOptions, RuleOptions, Text};
+use api::response::{AddedRule, Done};
+use api::{Route, routes};
+use serde_json::json;
 
-use super::{Named, TIMEOUT, show};
+use super::{Named, show};
 use crate::columns::text;
 use crate::inspect::Flags;
 use crate::jobs::{Arguments, Push};
-use crate::operate::{seconds, time};
+use crate::operate::{Listed, seconds, time};
 use cli_exit::Failure;
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -102,27 +102,30 @@ impl Poster {
     pub(super) async fn run(&self) -> Result<(), Failure> {
         match self {
             Self::Set { channel, file } => {
-                let (target, body) = (channel.target("/poster"), read(file)?);
-                let reply = channel
-                    .admin
-                    .call(TIMEOUT, Method::PUT, &target, body.into());
-                let poster = reply.await?.value().map_err(Failure::Unhealthy)?;
+                let file = read(file)?.into();
+                let poster = channel
+                    .ask(|name| routes::SetChannelPoster { name, file })
+                    .await?;
                 let line = format!(
                     "{}: the poster is {}\n",
                     channel.name,
                     show::poster(&poster)
                 );
-                channel.admin.print(&poster, &line)
+                channel.admin.print(&poster.json, &line)
             }
             Self::Save { channel, file } => {
-                let answer = channel.ask(Method::GET, "/poster", None).await?;
-                let PosterFile { poster, data } = serde_json::from_value(answer)
-                    .map_err(|_| Failure::Refused("the answer has no poster".to_owned()))?;
-                let written = File::create_new(file).and_then(|mut it| it.write_all(&data.0));
+                let saved = channel
+                    .ask(|name| routes::GetChannelPoster { name })
+                    .await?;
+                let written = File::create_new(file).and_then(|mut it| it.write_all(&saved.data.0));
                 written.map_err(|source| failure(file, source))?;
-                channel.admin.print(&json!(poster), "")
+                channel.admin.print(&json!(saved.poster), "")
             }
-            Self::Remove(channel) => channel.remove("/poster", "the poster").await,
+            Self::Remove(channel) => {
+                channel
+                    .remove(|name| routes::RemoveChannelPoster { name }, "the poster")
+                    .await
+            }
         }
     }
 }
@@ -135,18 +138,24 @@ impl Link {
                 label,
                 time,
             } => {
-                let body = json!({"label": label, "seconds": time.map(seconds)});
-                channel.issue("/links", body).await
+                let body = NewLink {
+                    label: label.clone(),
+                    seconds: time.map(|it| Number(seconds(it).into())),
+                };
+                let issued = channel.ask(|name| routes::IssueLink { name, body }).await?;
+                channel.print_url(&issued.page.clone(), issued).await
             }
             Self::List(channel) => {
-                let links = channel.get().await?["links"].take();
+                let shown = channel.ask(|name| routes::GetChannel { name }).await?;
+                let links = shown.into_list("links", |it| Listed::whole(it.links)).items;
                 channel
                     .admin
                     .print(&json!({ "links": links }), &show::links(&links))
             }
             Self::Revoke { channel, id } => {
+                let id = id.clone();
                 channel
-                    .remove(&format!("/links/{}", encode(id)), "the link")
+                    .remove(|name| routes::RevokeLink { name, id }, "the link")
                     .await
             }
         }
@@ -161,49 +170,59 @@ impl Destination {
                 push,
                 name,
             } => {
-                let mut body = push.fields()?;
+                let mut options = push.options()?;
                 let is_word = |it: &str| it.bytes().all(|it| it.is_ascii_alphabetic());
-                if body["url"].as_str().is_some_and(is_word) {
-                    if body["key"].is_null() {
-                        let why = "a preset needs --key-file with the platform's stream key";
-                        return Err(Failure::Usage(why.to_owned()));
-                    }
-                    body["preset"] = body["url"].take();
+                let preset = options.url.take_if(|it| is_word(it.0.expose()));
+                if preset.is_some() && options.key.is_none() {
+                    let why = "a preset needs --key-file with the platform's stream key";
+                    return Err(Failure::Usage(why.to_owned()));
                 }
-                body["name"] = json!(name);
-                set(channel, "destinations", body).await
+                let destination = NewDestination {
+                    preset: preset.map(|it| it.0.expose().into()),
+                    name: name.as_deref().map(Text::from),
+                };
+                let body = (destination, PushOptions(options));
+                add(channel, |name| routes::AddChannelDestination { name, body }).await
             }
             Self::Remove { channel, name } => {
-                let rest = format!("/destinations/{}", encode(name));
-                channel.remove(&rest, "the destination").await
+                let rule = name.clone();
+                let route = |name| routes::RemoveChannelDestination { name, rule };
+                channel.remove(route, "the destination").await
             }
             Self::Presets(Flags { admin }) => {
-                let answer = admin.api(Method::GET, "/presets", None).await?;
-                admin.print(&answer, &show::presets(&answer["presets"]))
+                let answer = admin.ask(routes::ListPresets {}).await?;
+                admin.print(&answer.json, &show::presets(&answer.presets))
             }
         }
     }
 }
 
 impl<A: Arguments> One<A> {
-    /// `part` is its name in the API.
-    pub(super) async fn run(&self, part: &str) -> Result<(), Failure> {
+    /// `set` and `remove` make the routes, and `what` names the rule in a sentence.
+    pub(super) async fn run<S: Route<Response = AddedRule>, R: Route<Response = Done>>(
+        &self,
+        set: fn(ChannelName, RuleOptions) -> S,
+        remove: fn(ChannelName) -> R,
+        what: &str,
+    ) -> Result<(), Failure> {
         match self {
-            Self::Set { channel, rule } => set(channel, part, rule.fields()?).await,
-            Self::Remove(channel) => {
-                channel
-                    .remove(&format!("/{part}"), &format!("the {part}"))
-                    .await
+            Self::Set { channel, rule } => {
+                let options = rule.options()?;
+                add(channel, |name| set(name, options)).await
             }
+            Self::Remove(channel) => channel.remove(remove, what).await,
         }
     }
 }
 
-async fn set(channel: &Named, part: &str, body: Value) -> Result<(), Failure> {
-    let added = channel.post_given(&format!("/{part}"), body).await?;
+async fn add<R: Route<Response = AddedRule>>(
+    channel: &Named,
+    route: impl FnOnce(ChannelName) -> R,
+) -> Result<(), Failure> {
+    let added = channel.ask(route).await?;
     channel
         .admin
-        .print(&added, &format!("{}\n", text(&added["name"])))
+        .print(&added.json, &format!("{}\n", text(&added.name)))
 }
 
 /// A file that is too large is refused here, because the server would close the connection during its upload.

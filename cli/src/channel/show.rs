@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use http::Method;
+use api::response::{
+    Channel, ChannelRule, ChannelSummary, Edge, Ladder, Link, OnAir, Poster, Preset,
+};
+use api::routes::ListNodes;
 use model::url::Url;
-use serde_json::Value;
 
 use crate::columns::{table, text};
 use crate::inspect::cells;
-use crate::json::items;
-use crate::operate::Admin;
+use crate::operate::{Admin, Answer};
 
 /// How viewers and encoders reach an edge.
 pub(super) struct Site {
@@ -22,106 +23,97 @@ impl Site {
     /// The host is the placeholder `HOST` if no edge answers. The command must not fail for that reason, because its response may have the
     /// only copy of a secret.
     pub(super) async fn of(admin: &Admin) -> Self {
-        let nodes = admin
-            .api(Method::GET, "/nodes", None)
-            .await
-            .unwrap_or_default();
-        let edge = items(&nodes["edges"]).find(|it| it["up"] == true);
-        Self::of_edge(edge.unwrap_or(&Value::Null))
+        let nodes = admin.ask(ListNodes {}).await;
+        let edges = nodes.map(|it| it.typed.edges).unwrap_or_default();
+        Self::of_edge(&edges.into_iter().find(|it| it.up).unwrap_or_default())
     }
 
-    fn of_edge(edge: &Value) -> Self {
-        let public = edge["public_url"]
-            .as_str()
-            .map(|it| it.trim_end_matches('/'));
+    fn of_edge(edge: &Edge) -> Self {
+        let public = (edge.public_url.as_deref()).map(|it| it.trim_end_matches('/'));
         let named = public
             .and_then(Url::parse)
             .map(|it| match it.server.rsplit_once(':') {
                 Some((host, port)) if !port.contains(']') => host,
                 Some(_) | None => it.server,
             });
-        let host = match (named, edge["address"].as_str()) {
+        let host = match (named, edge.address.as_deref()) {
             (Some(name), _) => name.to_owned(),
             (None, Some(address)) if address.contains(':') => format!("[{address}]"),
             (None, address) => address.unwrap_or("HOST").to_owned(),
         };
-        let port = edge["rtmp_port"].as_u64().unwrap_or(1935);
+        let port = edge.rtmp_port.unwrap_or(1935);
         // Only a name can match the certificate.
-        let rtmp = match named.and(edge["rtmps_port"].as_u64()) {
+        let rtmp = match named.and(edge.rtmps_port) {
             Some(port) => format!("rtmps://{host}:{port}"),
             None => format!("rtmp://{host}:{port}"),
         };
         Self {
             web: public.map_or_else(|| format!("http://{host}:{port}"), str::to_owned),
             rtmp,
-            srt: edge["srt_port"]
-                .as_u64()
-                .map(|port| format!("srt://{host}:{port}")),
+            srt: edge.srt_port.map(|port| format!("srt://{host}:{port}")),
         }
     }
 
     /// The URL of the `page` of a channel, a link or a preview.
-    pub(super) fn page(&self, of: &Value) -> String {
-        format!("{}{}", self.web, text(&of["page"]))
+    pub(super) fn page(&self, path: &str) -> String {
+        format!("{}{}", self.web, text(path))
     }
 }
 
-pub(super) fn list(channels: &Value) -> String {
+pub(super) fn list(channels: &[Answer<ChannelSummary>]) -> String {
     let mut rows = vec![cells([
         "NAME", "STATE", "ACCESS", "VIEWERS", "PROBLEMS", "TITLE",
     ])];
-    rows.extend(items(channels).map(|it| {
+    rows.extend(channels.iter().map(|it| {
         vec![
-            text(&it["name"]),
+            text(&it.name),
             state(it).to_owned(),
             access(it).to_owned(),
-            text(&it["viewers"]),
-            items(&it["problems"]).count().to_string(),
-            text(&it["title"]),
+            it.viewers.to_string(),
+            it.problems.0.len().to_string(),
+            text(&it.settings.title),
         ]
     }));
     table(&rows)
 }
 
-pub(super) fn channel(it: &Value, site: &Site) -> String {
+/// `key` is the stream key of a new channel.
+pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> String {
+    let (it, settings) = (&channel.summary, &channel.summary.settings);
+    let (name, page) = (text(&it.name), site.page(&it.page));
     let mut rows = Vec::new();
     let mut add = |label: &str, value: String| rows.push(vec![label.to_owned(), value]);
-    add(
-        "Channel",
-        format!("{} ({}, {})", text(&it["name"]), access(it), state(it)),
-    );
-    if it["live"] == true {
-        add("Viewers", text(&it["viewers"]));
+    add("Channel", format!("{name} ({}, {})", access(it), state(it)));
+    if it.live {
+        add("Viewers", it.viewers.to_string());
     }
-    let texts = [
-        ("Title", "title"),
-        ("Description", "description"),
-        ("Off air", "off_air_text"),
-    ];
-    for (label, field) in texts {
-        let lines = it[field].as_str().unwrap_or_default().lines();
-        for (line, label) in lines.zip(std::iter::once(label).chain(std::iter::repeat(""))) {
-            add(label, text(&line.into()));
+    for (label, lines) in [
+        ("Title", &settings.title),
+        ("Description", &settings.description),
+        ("Off air", &settings.off_air_text),
+    ] {
+        let labels = std::iter::once(label).chain(std::iter::repeat(""));
+        for (line, label) in lines.lines().zip(labels) {
+            add(label, text(line));
         }
     }
-    if it["poster"].is_object() {
-        add("Poster", poster(&it["poster"]));
+    if let Some(image) = &it.poster {
+        add("Poster", poster(image));
     }
-    let (name, page) = (text(&it["name"]), site.page(it));
     add(
         "Watch",
-        match it["private"] == true {
+        match settings.private {
             true => format!("{page}, with a link from `selvage channel link new {name}`"),
             false => page,
         },
     );
-    if it["low_latency"] == true {
+    if settings.low_latency {
         add("Latency", "low: the page plays by WebRTC".to_owned());
     }
     add("OBS server", format!("{}/live", site.rtmp));
     add(
         "Stream key",
-        match (it["key"].as_str(), it["key_name"].as_str()) {
+        match (key, &channel.key_name) {
             (Some(key), _) => key.to_owned(),
             (None, Some(key)) => {
                 format!("that of the key {key}; `selvage channel key {name}` replaces it")
@@ -130,92 +122,94 @@ pub(super) fn channel(it: &Value, site: &Site) -> String {
         },
     );
     if let Some(srt) = &site.srt {
-        let key = it["key"].as_str().unwrap_or("KEY");
+        let key = key.unwrap_or("KEY");
         add("SRT", format!("{srt}?streamid=publish:live/{key}"));
     }
-    add("Recording", recording(it));
-    for link in items(&it["links"]) {
+    add("Recording", recording(channel));
+    for link in &channel.links {
         add("Link", self::link(link).join("  "));
     }
-    for destination in items(&it["destinations"]) {
+    for destination in &channel.destinations {
         add("Destination", rule(destination));
     }
-    for (label, field) in [
-        ("Camera", "camera"),
-        ("Qualities", "qualities"),
-        ("Fallback", "fallback"),
+    for (label, set) in [
+        ("Camera", &channel.camera),
+        ("Qualities", &channel.qualities),
+        ("Fallback", &channel.fallback),
     ] {
-        if it[field].is_object() {
-            add(label, rule(&it[field]));
+        if let Some(set) = set {
+            add(label, rule(set));
         }
     }
-    for problem in items(&it["problems"]) {
+    for problem in &it.problems.0 {
         add(
             "Problem",
-            format!("{} {}", text(&problem["cause"]), text(&problem["remedy"])),
+            format!("{} {}", text(&problem.cause), text(&problem.remedy)),
         );
     }
-    match it["key"].is_string() {
+    match key.is_some() {
         true => table(&rows) + "\nThe stream key is not shown again.\n",
         false => table(&rows),
     }
 }
 
-pub(super) fn links(links: &Value) -> String {
+pub(super) fn links(links: &[Answer<Link>]) -> String {
     let mut rows = vec![cells(["ID", "VALID", "LABEL"])];
-    rows.extend(items(links).map(link));
+    rows.extend(links.iter().map(|it| link(it)));
     table(&rows)
 }
 
-pub(super) fn presets(presets: &Value) -> String {
+pub(super) fn presets(presets: &[Preset]) -> String {
     let mut rows = vec![cells(["NAME", "URL", "KEY"])];
-    rows.extend(
-        items(presets).map(|it| ["name", "url", "help"].map(|field| text(&it[field])).into()),
-    );
+    let row = |it: &Preset| vec![text(&it.name), text(&it.url), text(&it.help)];
+    rows.extend(presets.iter().map(row));
     table(&rows)
 }
 
-pub(super) fn poster(it: &Value) -> String {
-    format!("{}, {} x {}", text(&it["type"]), it["width"], it["height"])
+pub(super) fn poster(it: &Poster) -> String {
+    format!("{}, {} x {}", text(it.kind.as_str()), it.width, it.height)
 }
 
-fn link(it: &Value) -> Vec<String> {
-    let valid = match it["until"].as_u64().map(Duration::from_secs) {
-        _ if it["expired"] == true => "expired".to_owned(),
+fn link(it: &Link) -> Vec<String> {
+    let valid = match it.until.map(Duration::from_secs) {
+        _ if it.expired => "expired".to_owned(),
         Some(until) => format!(
             "until {} UTC",
             model::date::rfc3339(until)[..16].replace('T', " ")
         ),
         None => "until revoked".to_owned(),
     };
-    vec![text(&it["id"]), valid, text(&it["label"])]
+    vec![text(&it.id), valid, text(&it.label)]
 }
 
-fn rule(it: &Value) -> String {
-    let job = &it["jobs"][0];
-    let state = match it["paused"] == true {
+fn rule(
+    ChannelRule {
+        rule,
+        own,
+        transcode,
+        ..
+    }: &ChannelRule,
+) -> String {
+    let job = rule.jobs.first();
+    let state = match rule.paused {
         true => "paused",
-        false => job["state"].as_str().unwrap_or("idle"),
+        false => job.map_or("idle", |it| it.state.as_str()),
     };
-    let mut parts = vec![text(&it["name"])];
-    parts.extend(it["target"].is_string().then(|| text(&it["target"])));
-    parts.extend(items(&it["transcode"]).map(|rung| text(&rung["name"])));
+    let mut parts = vec![text(&rule.name)];
+    parts.extend(rule.target.as_deref().map(text));
+    if let Some(Ladder::Rungs(rungs)) = transcode {
+        parts.extend(rungs.iter().map(|it| text(&it.name)));
+    }
     parts.push(state.to_owned());
-    parts.extend((it["own"] == false).then(|| format!("(a rule for {})", text(&it["streams"]))));
-    let error = &job["error"]["message"];
-    parts.extend(
-        error
-            .is_string()
-            .then(|| format!("last error: {}", text(error))),
-    );
+    parts.extend((!own).then(|| format!("(a rule for {})", text(&rule.streams))));
+    let error = job.and_then(|it| it.error.as_ref());
+    parts.extend(error.map(|it| format!("last error: {}", text(&it.message))));
     parts.join("  ")
 }
 
-fn recording(it: &Value) -> String {
-    let kept = it["keep_seconds"]
-        .as_u64()
-        .or(it["configured_keep_seconds"].as_u64());
-    let kept = match kept.unwrap_or(0) {
+fn recording(it: &Channel) -> String {
+    let settings = &it.summary.settings;
+    let kept = match settings.keep_seconds.unwrap_or(it.configured_keep_seconds) {
         0 => "for ever".to_owned(),
         seconds if seconds % 86_400 == 0 => format!("for {}d", seconds / 86_400),
         seconds => format!(
@@ -223,22 +217,22 @@ fn recording(it: &Value) -> String {
             node::config::format_duration(Duration::from_secs(seconds))
         ),
     };
-    let state = if it["record"] == true { "on" } else { "off" };
+    let state = if settings.record { "on" } else { "off" };
     format!("{state}; recordings are kept {kept}")
 }
 
-fn state(it: &Value) -> &'static str {
-    match (it["live"] == true, it["source"].as_str()) {
+fn state(it: &ChannelSummary) -> &'static str {
+    match (it.live, it.source.as_ref().and_then(api::Word::known)) {
         (false, _) => "off air",
-        (true, Some("main")) => "live",
-        (true, Some("backup")) => "backup",
-        (true, Some("fallback")) => "fallback",
-        (true, _) => "unknown",
+        (true, Some(OnAir::Main)) => "live",
+        (true, Some(OnAir::Backup)) => "backup",
+        (true, Some(OnAir::Fallback)) => "fallback",
+        (true, None) => "unknown",
     }
 }
 
-fn access(it: &Value) -> &'static str {
-    if it["private"] == true {
+const fn access(it: &ChannelSummary) -> &'static str {
+    if it.settings.private {
         "private"
     } else {
         "public"

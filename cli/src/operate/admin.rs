@@ -5,16 +5,17 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use api::{ApiCall, ApiReply, Content, Route};
 use bytes::Bytes;
 use http::{Method, StatusCode};
-use model::url;
-use node::admin::{ApiReply, Content};
 use node::config::Secret;
 use node::http::ClientSettings;
-use serde_json::{Value, json};
+use node::task::Boxed;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
+use super::answer::{Answer, Listed};
 use super::{Setting, optional, optional_address, path_of};
-use crate::json::items;
 use cli_exit::{self as exit, Failure};
 
 /// The flags of every command that uses the admin API.
@@ -74,67 +75,75 @@ impl HttpRequest {
         let (path, body) = (path.into(), Bytes::new());
         Self { method, path, body }
     }
-
-    fn with_body(self, body: impl Into<Bytes>) -> Self {
-        let body = body.into();
-        Self { body, ..self }
-    }
 }
 
 impl Admin {
-    /// Calls the API. `target` has the path and the query, without `/api/v1`.
-    pub(crate) async fn api(
-        &self,
-        method: Method,
-        target: &str,
-        body: Option<Value>,
-    ) -> Result<Value, Failure> {
-        self.api_within(CLUSTER_TIMEOUT, method, target, body).await
+    /// Calls a route of the API.
+    pub(crate) async fn ask<R>(&self, route: R) -> Result<Answer<R::Response>, Failure>
+    where
+        R: Route<Response: DeserializeOwned>,
+    {
+        Answer::read(self.json_of(CLUSTER_TIMEOUT, route.call()).await?)
     }
 
-    /// Like [`Self::api`], with another timeout.
-    pub(crate) async fn api_within(
+    /// Like [`Self::ask`], with another timeout.
+    pub(crate) async fn ask_within<R>(
         &self,
         timeout: Duration,
-        method: Method,
-        target: &str,
-        body: Option<Value>,
-    ) -> Result<Value, Failure> {
-        let body = body.map(|it| it.to_string()).unwrap_or_default();
-        let reply = self.call(timeout, method, target, body.into()).await?;
+        route: R,
+    ) -> Result<Answer<R::Response>, Failure>
+    where
+        R: Route<Response: DeserializeOwned>,
+    {
+        Answer::read(self.json_of(timeout, route.call()).await?)
+    }
+
+    /// A whole list. `route` asks for the page after a position, `field` is the name of the list in the JSON, and `listed` takes a
+    /// page apart.
+    pub(crate) async fn all_pages<R, T>(
+        &self,
+        route: impl Fn(Option<String>) -> R,
+        field: &str,
+        listed: fn(R::Response) -> Listed<T>,
+    ) -> Result<Listed<Answer<T>>, Failure>
+    where
+        R: Route<Response: DeserializeOwned>,
+    {
+        let mut all = Listed::default();
+        loop {
+            let page = self.ask(route(all.next.take())).await?;
+            all.append(page.into_list(field, listed));
+            if all.next.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    /// The JSON of a successful response.
+    pub(crate) async fn json_of(&self, timeout: Duration, call: ApiCall) -> Result<Value, Failure> {
+        let reply = self.call(timeout, call).await?;
         reply.value().map_err(Failure::Unhealthy)
     }
 
-    /// Like [`Self::api_within`], for bodies that are no JSON. An error response is no failure here.
-    pub(crate) async fn call(
+    /// Any response, also one that is no JSON. An error response is no failure here.
+    pub(crate) fn call(
         &self,
         timeout: Duration,
-        method: Method,
-        target: &str,
-        body: Bytes,
-    ) -> Result<ApiReply, Failure> {
-        let request = HttpRequest::new(method, format!("/api/v1{target}")).with_body(body);
-        let (status, body) = self.ask(timeout, &request).await?;
-        Ok(reply(status, body))
-    }
-
-    /// A whole list, and the nodes that have not answered. `query` has the page's `limit`, and may have a filter.
-    pub(crate) async fn all_pages(&self, list: &str, query: &str) -> Result<Value, Failure> {
-        let (mut all, mut silent, mut after) = (Vec::new(), Vec::new(), String::new());
-        loop {
-            let target = format!("/{list}?{query}&after={}", url::encode(&after));
-            let page = self.api(Method::GET, &target, None).await?;
-            all.extend(items(&page[list]).cloned());
-            for edge in items(&page["silent"]) {
-                if !silent.contains(edge) {
-                    silent.push(edge.clone());
-                }
-            }
-            match page["next"].as_str() {
-                Some(next) => next.clone_into(&mut after),
-                None => return Ok(json!({list: all, "silent": silent})),
-            }
-        }
+        call: ApiCall,
+    ) -> Boxed<'_, Result<ApiReply, Failure>> {
+        Box::pin(async move {
+            let request = HttpRequest {
+                method: call.method.parse().unwrap_or_default(),
+                path: format!("/api/v1{}", call.target),
+                body: call.body,
+            };
+            let (status, body) = self.exchange(timeout, &request).await?;
+            Ok(ApiReply {
+                status: status.as_u16(),
+                body,
+                content: Content::Json,
+            })
+        })
     }
 
     /// Prints `value` with `--json`, and otherwise `text`.
@@ -157,7 +166,7 @@ impl Admin {
     }
 
     /// Like [`Self::authorized`], and says why a port lacks the route.
-    async fn ask(
+    async fn exchange(
         &self,
         timeout: Duration,
         request: &HttpRequest,
@@ -233,25 +242,6 @@ impl Admin {
 /// The admin port gives a reason with these statuses.
 fn lacks_route((status, body): &(StatusCode, Bytes)) -> bool {
     [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(status) && body.is_empty()
-}
-
-/// An error in plain text, such as that of a proxy, becomes an error of the API.
-fn reply(status: StatusCode, body: Bytes) -> ApiReply {
-    let is_json = || {
-        serde_json::from_slice::<Value>(&body).is_ok_and(|it| it["error"]["message"].is_string())
-    };
-    match status.is_success() || is_json() {
-        true => ApiReply {
-            status: status.as_u16(),
-            body,
-            content: Content::Json,
-        },
-        false => ApiReply::error(
-            status.as_u16(),
-            "",
-            String::from_utf8_lossy(&body).trim_end(),
-        ),
-    }
 }
 
 /// The tokens of `selvage serve` in this folder, and of its service. They are not sent to other machines.

@@ -6,17 +6,16 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
-use http::Method;
+use api::Route as _;
+use api::routes::{GetSegment, ListSegments};
+use bytes::BytesMut;
 use indicatif::ProgressBar;
-use node::admin::bodies;
 use recording::sessions::Clip;
 use recording::{Content, Entry, Exporter, File, Format, Piece, Timeline};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
 use super::sessions::Named;
-use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
@@ -241,11 +240,16 @@ impl Source<'_> {
     }
 
     async fn timeline(&self) -> Result<(Timeline, bool), Failure> {
-        let target = match &self.part.session {
-            Some(session) => session.target(),
-            None => bodies::segments(self.stream, None),
+        let answer = match &self.part.session {
+            Some(session) => session.segments(self.admin).await,
+            None => {
+                let query = self.stream.into();
+                self.admin
+                    .ask(ListSegments { query })
+                    .await
+                    .map(|it| it.typed)
+            }
         };
-        let answer = self.admin.api(Method::GET, &target, None).await;
         let answer = answer.map_err(|failure| {
             if let Failure::Unhealthy(why) = failure {
                 Failure::Refused(format!("{}: {why}", self.stream))
@@ -253,9 +257,11 @@ impl Source<'_> {
                 failure
             }
         })?;
-        let names = items(&answer["segments"]);
-        let pieces = names.filter_map(|name| name.as_str()?.parse::<Piece>().ok());
-        let is_growing = answer["recording"].as_bool().unwrap_or_default();
+        let pieces = answer
+            .segments
+            .iter()
+            .filter_map(|name| name.parse::<Piece>().ok());
+        let is_growing = answer.recording;
         let timeline = Timeline::new(pieces);
         let Some(clip) = self.part.clip else {
             return Ok((timeline, is_growing));
@@ -269,15 +275,17 @@ impl Source<'_> {
 
     /// The content of a part; `None` if no origin has it.
     async fn content(&self, entry: &Entry) -> Result<Option<Content>, Failure> {
-        let target = bodies::segments(self.stream, Some(&entry.piece.to_string()));
+        let (name, query) = (entry.piece.to_string(), self.stream.into());
         let reply = self
             .admin
-            .call(PATIENCE, Method::GET, &target, Bytes::new())
+            .call(PATIENCE, GetSegment { name, query }.call())
             .await?;
         match reply.status {
             200 => Ok(Content::read(&entry.piece, BytesMut::from(reply.body)).ok()),
             404 => Ok(None),
-            _ => Err(Failure::Unhealthy(reply.value().err().unwrap_or_default())),
+            _ => Err(Failure::Unhealthy(
+                reply.success().err().unwrap_or_default(),
+            )),
         }
     }
 }

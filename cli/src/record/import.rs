@@ -4,9 +4,11 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use http::{Method, StatusCode};
+use api::Route as _;
+use api::input::{Choice, Position, PositionQuery};
+use api::routes::StoreSegment;
+use http::StatusCode;
 use indicatif::ProgressBar;
-use node::admin::bodies;
 use recording::{ImportQueue, Imported, Importer};
 use serde_json::json;
 use tempfile::NamedTempFile;
@@ -100,21 +102,20 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
 
 async fn store(segment: Imported, stream: &str, admin: &Admin) -> Result<(), Failure> {
     let position = match (segment.is_first, segment.is_last) {
-        (true, true) => "only",
-        (true, false) => "first",
-        (false, false) => "middle",
-        (false, true) => "last",
+        (true, true) => Position::Only,
+        (true, false) => Position::First,
+        (false, false) => Position::Middle,
+        (false, true) => Position::Last,
     };
-    let target = bodies::segments(stream, Some(&segment.finished.piece.to_string()));
-    let (target, file) = (
-        format!("{target}&position={position}"),
-        segment.finished.data.concat(),
-    );
-    let stored = admin
-        .call(PATIENCE, Method::PUT, &target, file.into())
-        .await?;
+    let position = Some(Choice(position));
+    let route = StoreSegment {
+        name: segment.finished.piece.to_string(),
+        query: (stream.into(), PositionQuery { position }),
+        file: segment.finished.data.concat().into(),
+    };
+    let stored = admin.call(PATIENCE, route.call()).await?;
     let is_refused = segment.is_first && stored.status == StatusCode::CONFLICT.as_u16();
-    stored.value().map(drop).map_err(|why| match is_refused {
+    stored.success().map(drop).map_err(|why| match is_refused {
         true => Failure::Refused(why),
         false => Failure::Unhealthy(why),
     })

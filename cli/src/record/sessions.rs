@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
-use http::Method;
-use model::url::encode;
+use api::input::{NoFields, Number, SessionChange, SessionId, SessionQuery, StreamQuery};
+use api::response::Segments;
+use api::routes::{
+    ChangeSession, DeleteSession, GetRecording, GetSession, IssueTicket, StopSession,
+};
 use recording::sessions::Title;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use crate::json::items;
 use crate::operate::Admin;
 use crate::progress::clock;
 use cli_exit::Failure;
@@ -46,11 +48,14 @@ impl Only {
 }
 
 impl Named {
-    /// Its target in the API.
-    pub(super) fn target(&self) -> String {
-        let began = self.began.map(|it| format!("&began={it}"));
-        let (stream, began) = (encode(&self.stream), began.unwrap_or_default());
-        format!("/sessions/{}?stream={stream}{began}", self.id)
+    fn address(&self) -> (SessionId, (StreamQuery, SessionQuery)) {
+        let (stream, began) = (self.stream.as_str().into(), self.began.map(Number));
+        (SessionId(self.id), (stream, SessionQuery { began }))
+    }
+
+    pub(super) async fn segments(&self, admin: &Admin) -> Result<Segments, Failure> {
+        let (id, query) = self.address();
+        Ok(admin.ask(GetSession { id, query }).await?.typed.segments)
     }
 
     pub(super) async fn set_title(&self, title: &Title, admin: &Admin) -> Result<(), Failure> {
@@ -58,8 +63,11 @@ impl Named {
             "" => "has no title".to_owned(),
             title => format!("is named {title}"),
         };
-        let body = json!({"title": title.as_str()});
-        self.ask(Method::POST, Some(body), &done, admin).await
+        let body = SessionChange {
+            title: Some(title.as_str().to_owned()),
+            hidden: None,
+        };
+        self.change(body, &done, admin).await
     }
 
     pub(super) async fn set_hidden(&self, is_hidden: bool, admin: &Admin) -> Result<(), Failure> {
@@ -67,70 +75,73 @@ impl Named {
             true => "is hidden from viewers",
             false => "is visible to viewers",
         };
-        let body = json!({ "hidden": is_hidden });
-        self.ask(Method::POST, Some(body), done, admin).await
+        let body = SessionChange {
+            title: None,
+            hidden: Some(is_hidden),
+        };
+        self.change(body, done, admin).await
     }
 
     pub(super) async fn delete(&self, admin: &Admin) -> Result<(), Failure> {
-        self.ask(Method::DELETE, None, "is deleted", admin).await
+        let (id, query) = self.address();
+        let answer = admin.ask(DeleteSession { id, query }).await?;
+        self.print(&answer.json, "is deleted", admin)
     }
 
-    async fn ask(
-        &self,
-        method: Method,
-        body: Option<Value>,
-        done: &str,
-        admin: &Admin,
-    ) -> Result<(), Failure> {
-        let answer = admin.api(method, &self.target(), body).await?;
+    async fn change(&self, body: SessionChange, done: &str, admin: &Admin) -> Result<(), Failure> {
+        let (id, query) = self.address();
+        let answer = admin.ask(ChangeSession { id, query, body }).await?;
+        self.print(&answer.json, done, admin)
+    }
+
+    fn print(&self, answer: &Value, done: &str, admin: &Admin) -> Result<(), Failure> {
         let text = format!("session {} of {} {done}\n", self.id, self.stream);
-        admin.print(&answer, &text)
+        admin.print(answer, &text)
     }
 }
 
 pub(crate) async fn list(stream: &str, admin: &Admin) -> Result<(), Failure> {
-    let target = format!("/recordings/{}", encode(stream));
-    let answer = admin.api(Method::GET, &target, None).await?;
+    let stream = stream.into();
+    let answer = admin.ask(GetRecording { stream }).await?;
     let mut text = format!(
         "{:>13}  {:<19} {:>10} {:>9}  {:<7}  title\n",
         "ID", "began (UTC)", "duration", "MB", "viewers"
     );
-    for session in items(&answer["sessions"]) {
-        let number = |name: &str| session[name].as_u64().unwrap_or_default();
-        let began = model::date::rfc3339(Duration::from_secs(number("began")));
+    for session in &answer.sessions {
+        let began = model::date::rfc3339(Duration::from_secs(session.began));
         let line = format!(
             "{:>13}  {} {:>10} {:>9.1}  {:<7}  {}",
-            number("id"),
+            session.id,
             began[..19].replace('T', " "),
-            clock(model::MediaTime(number("seconds").saturating_mul(1_000))),
-            session["bytes"].as_f64().unwrap_or_default() / 1e6,
-            match session["hidden"] == true {
+            clock(model::MediaTime(session.seconds.saturating_mul(1_000))),
+            session.bytes as f64 / 1e6,
+            match session.hidden {
                 true => "hidden",
                 false => "visible",
             },
-            session["title"].as_str().unwrap_or_default()
+            session.title.as_deref().unwrap_or_default()
         );
         text += line.trim_end();
         text.push('\n');
     }
-    for origin in items(&answer["silent"]).filter_map(Value::as_str) {
+    for origin in &answer.silent {
         text += &format!("{origin} does not answer, and may have more\n");
     }
-    admin.print(&answer, &text)
+    admin.print(&answer.json, &text)
 }
 
 pub(super) async fn end(stream: &str, admin: &Admin) -> Result<(), Failure> {
-    let target = format!("/sessions/stop?stream={}", encode(stream));
-    let answer = admin.api(Method::POST, &target, None).await?;
-    let text = format!("session {} of {stream} has ended\n", answer["id"]);
-    admin.print(&answer, &text)
+    let (query, body) = (stream.into(), NoFields {});
+    let answer = admin.ask(StopSession { query, body }).await?;
+    let text = format!("session {} of {stream} has ended\n", answer.id);
+    admin.print(&answer.json, &text)
 }
 
 pub(super) async fn ticket(stream: &str, admin: &Admin) -> Result<(), Failure> {
-    let target = format!("/tickets?stream={}", encode(stream));
-    let answer = admin.api(Method::POST, &target, None).await?;
-    let page = answer["page"].as_str().unwrap_or_default();
-    admin.print(&answer, &format!("{page}\n"))
+    let (query, body) = (stream.into(), NoFields {});
+    let answer = admin.ask(IssueTicket { query, body }).await?;
+    let page = &answer.page;
+    admin.print(&answer.json, &format!("{page}\n"))
 }
 
 /// Reads the value of `--from` or `--to`.

@@ -7,12 +7,16 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use api::input::{NewChannel, NewKey, PageQuery, Rotation};
+use api::routes::{CreateChannel, IssueKey, ListChannels, ListKeys, RotateKey};
+use api::settings::Changes;
+use api::{ApiCall, ApiReply, Route};
 use edge::Edge;
 use node::address::reachable;
-use node::admin::{Api, ApiCall, ApiReply};
 use node::certificate::write_private;
 use node::process::Failure;
-use serde_json::{Value, json};
+use node_admin::Api;
+use serde::de::DeserializeOwned;
 use tracing::warn;
 
 use super::settings::Settings;
@@ -127,31 +131,43 @@ impl Server {
     }
 
     async fn first_key(&self) -> Result<String, Failure> {
-        let body = json!({"name": KEY, "as": STREAM}).to_string();
-        let mut reply = self.ask("POST", "/keys", &body).await;
-        if reply.status == 409 {
-            reply = self.ask("POST", &format!("/keys/{KEY}/rotate"), "").await;
-        }
-        let issued = reply
-            .value()
-            .map_err(|why| format!("cannot issue the first key: {why}"))?;
-        Ok(issued["key"].as_str().unwrap_or_default().to_owned())
+        let body = NewKey {
+            name: KEY.into(),
+            public: Some(STREAM.into()),
+            ..NewKey::default()
+        };
+        let reply = self.ask(IssueKey { body }.call()).await;
+        let issued = match reply.status {
+            409 => {
+                let (name, body) = (KEY.to_owned(), Rotation::default());
+                RotateKey::response(&self.ask(RotateKey { name, body }.call()).await)
+            }
+            _ => IssueKey::response(&reply),
+        };
+        Ok(issued
+            .map_err(|why| format!("cannot issue the first key: {why}"))?
+            .key)
     }
 
     /// Creates the channel, which adopts the first key. The key also works if this fails.
     async fn first_channel(&self) {
-        let body = json!({"name": CHANNEL}).to_string();
-        let reply = self.ask("POST", "/channels", &body).await;
+        let body = (
+            NewChannel {
+                name: CHANNEL.into(),
+            },
+            Changes::default(),
+        );
+        let reply = self.ask(CreateChannel { body }.call()).await;
         // An interrupted start may have created the channel already.
-        if let (Err(why), false) = (reply.value(), reply.status == 409) {
+        if let (Err(why), false) = (reply.success(), reply.status == 409) {
             warn!("cannot make the channel {CHANNEL}: {why}");
         }
     }
 
     /// Repeats a call until the Raft log is available.
-    async fn ask(&self, method: &str, target: &str, body: &str) -> ApiReply {
+    async fn ask(&self, call: ApiCall) -> ApiReply {
         loop {
-            let reply = (self.api)(ApiCall::new(method, target, body.to_owned())).await;
+            let reply = (self.api)(call.clone()).await;
             if reply.status != 503 {
                 return reply;
             }
@@ -161,20 +177,16 @@ impl Server {
 
     /// The paths at which viewers watch, each with a remark if it needs one. Streams that have a key stand in for channels.
     async fn pages(&self) -> Vec<String> {
-        let channels = self.list("channels").await;
-        let mut pages: Vec<_> = channels
-            .iter()
-            .filter_map(|it| {
-                let remark = match it["private"] == true {
-                    true => " (private: viewers need a share link)",
-                    false => "",
-                };
-                Some(format!("{}{remark}", it["page"].as_str()?))
-            })
-            .collect();
+        let query = PageQuery::default();
+        let channels = self.list(ListChannels { query }).await.channels;
+        let pages = channels.into_iter().map(|it| match it.settings.private {
+            true => it.page + " (private: viewers need a share link)",
+            false => it.page,
+        });
+        let mut pages: Vec<_> = pages.collect();
         if pages.is_empty() {
-            let keys = self.list("keys").await;
-            let streams = keys.iter().filter_map(|it| it["as"].as_str());
+            let keys = self.list(ListKeys {}).await.keys;
+            let streams = keys.into_iter().filter_map(|it| it.public);
             let streams: BTreeSet<_> = streams.collect();
             pages.extend(
                 streams
@@ -186,13 +198,12 @@ impl Server {
     }
 
     /// The first page of a list of the API. It is empty if the Raft log does not answer in time.
-    async fn list(&self, name: &str) -> Vec<Value> {
-        let target = format!("/{name}");
-        let reply = tokio::time::timeout(LIST_TIMEOUT, self.ask("GET", &target, "")).await;
-        let list = reply
+    async fn list<R: Route<Response: DeserializeOwned + Default>>(&self, route: R) -> R::Response {
+        let reply = tokio::time::timeout(LIST_TIMEOUT, self.ask(route.call())).await;
+        reply
             .ok()
-            .and_then(|it| it.value().ok()?[name].as_array().cloned());
-        list.unwrap_or_default()
+            .and_then(|it| R::response(&it).ok())
+            .unwrap_or_default()
     }
 
     fn text(

@@ -7,15 +7,14 @@ use std::time::Duration;
 use access::channel::ChannelName;
 use access::issued::Hash;
 use api::channels::{CHANNELS_MAX, Card, Poster};
-use api::response::PosterFile;
+use api::routes::{GetChannelCard, GetChannelPoster};
+use api::{ApiCall, ApiReply, Route as _};
 use bytes::Bytes;
-use node::admin::ApiCall;
 use node::budget::Budget;
 use node::origins::OriginList;
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use serde_json::Value;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 
@@ -96,9 +95,10 @@ impl Cards {
         let pauses =
             |(missed, at): (Hash, Instant)| missed == revision && at.elapsed() < FETCH_AGAIN;
         if !is_current(&known) && !known.missed.is_some_and(pauses) {
-            let fetched = timeout(CARD_TIMEOUT, self.fetch(name, "card")).await;
+            let call = GetChannelCard { name: name.clone() }.call();
+            let fetched = timeout(CARD_TIMEOUT, self.fetch(call)).await;
             let fetched = fetched.unwrap_or_default();
-            known.card = fetched.and_then(|it| serde_json::from_value(it).ok());
+            known.card = fetched.and_then(|it| GetChannelCard::response(&it).ok());
             known.missed = (!is_current(&known)).then(|| (revision, Instant::now()));
         }
         known.card.clone()
@@ -108,8 +108,9 @@ impl Cards {
     pub async fn poster(&self, name: &ChannelName, poster: &Poster) -> Option<Bytes> {
         let fetch = async {
             let _fetching = self.poster_fetches.acquire().await;
-            let fetched = self.fetch(name, "poster").await;
-            match fetched.and_then(|it| serde_json::from_value::<PosterFile>(it).ok()) {
+            let call = GetChannelPoster { name: name.clone() }.call();
+            let fetched = self.fetch(call).await;
+            match fetched.and_then(|it| GetChannelPoster::response(&it).ok()) {
                 Some(file) if file.poster.id == poster.id => Ok(Bytes::from(file.data.0)),
                 Some(_) | None => Err(()),
             }
@@ -118,10 +119,9 @@ impl Cards {
         timeout(POSTER_TIMEOUT, file).await.ok()?.ok()
     }
 
-    async fn fetch(&self, name: &ChannelName, part: &str) -> Option<Value> {
+    async fn fetch(&self, call: ApiCall) -> Option<ApiReply> {
         let origin = Chosen::among(self.origins.as_ref()?);
-        let call = ApiCall::get(&format!("/channels/{name}/{part}"));
         let reply = Box::pin(async { origin.await?.call(call).await }).await;
-        reply.ok()?.value().ok()
+        reply.ok()
     }
 }

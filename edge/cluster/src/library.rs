@@ -15,11 +15,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use api::input::StreamPath;
+use api::routes::DeleteRecording;
+use api::{ApiReply, Route as _};
 use bytes::BytesMut;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::{PieceData, PieceQuery};
 use model::{Epoch, StreamKey};
-use node::admin::{ApiCall, ApiReply};
 use node::budget::{Account, Budget, Short};
 use node::origins::{Origin, OriginList, ask_any};
 use parking_lot::Mutex;
@@ -379,10 +381,10 @@ impl Library {
 
     /// Deletes a recording, by the admin API of an origin. `None` if the edge ends.
     pub async fn delete(&self, key: &StreamKey) -> Option<ApiReply> {
-        let target = format!("/recordings/{}", model::url::encode(&key.path()));
+        let stream = StreamPath(key.path());
         let (library, key) = (self.clone(), key.clone());
         self.run(async move {
-            let call = ApiCall::new("DELETE", &target, "");
+            let call = DeleteRecording { stream }.call();
             let delete = async { Chosen::among(&library.0.origins).await?.call(call).await };
             let reply = operate::within(CALL_TIMEOUT, delete).await;
             library.forget(&key);

@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
-use api::Error;
+use api::{ApiCall, ApiReply, Content, Error};
 use fabric::v1::operate_client::OperateClient;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use node::admin::{ApiCall, ApiReply, Content};
 use node::origins::{Origin, OriginList};
 use tokio::time::Instant;
 
@@ -87,5 +86,5 @@ pub async fn within(
     let reply = tokio::time::timeout(timeout, reply)
         .await
         .unwrap_or_else(late);
-    reply.unwrap_or_else(|error| ApiReply::of(Err(error.into_parts())))
+    reply.unwrap_or_else(ApiReply::from)
 }

@@ -59,9 +59,6 @@ pub const TRACE_REQUESTS_MAX: usize = 16;
 /// publisher that sends only key frames must not flood the exporter.
 pub const TRACE_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Key frames per `selvage trace` request. `trace.frames` is for more.
-pub const TRACE_FRAMES_MAX: u32 = 100;
-
 /// How long a `selvage trace` request waits for its key frames. Nearly all encoders send one at
 /// least every ten seconds.
 pub const TRACE_TIMEOUT: Duration = Duration::from_secs(15);

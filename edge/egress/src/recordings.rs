@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use api::ApiReply;
 use model::StreamKey;
-use node::admin::ApiReply;
 use recording::{Format, Piece, Version};
 
 use edge_access::{Delete, Grant, Play};

@@ -1,11 +1,10 @@
 //! The console and the admin API at the public ports.
 
+use api::{ApiReply, ErrorCode};
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::HeaderMap;
 use axum::middleware::{Next, from_fn_with_state};
-use axum::response::IntoResponse as _;
-use node::admin::ApiReply;
 use node::health::ClientAddr;
 
 use super::sender::{Sender, Senders};
@@ -23,7 +22,7 @@ pub fn admin_routes(routes: Router, senders: &Senders, requires_tls: bool) -> Ro
         if requires_tls && is_plain {
             let why =
                 "admin.require_tls is set: use https. A proxy must say so in X-Forwarded-Proto";
-            return ApiReply::error(403, "forbidden", why).into_response();
+            return node_admin::respond(ApiReply::error(ErrorCode::Forbidden, why));
         }
         let client = ConnectInfo(ClientAddr(sender.peer.address));
         request.extensions_mut().insert(client);

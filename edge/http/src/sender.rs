@@ -259,7 +259,7 @@ impl FromRequestParts<Senders> for Sender {
         let head = (parts.uri.clone(), parts.headers.clone());
         let sender = senders.identify(socket, head, parts.method == axum::http::Method::HEAD);
         let mut sender = sender.map_err(|refusal| *refusal)?;
-        sender.is_console = parts.extensions.get::<node::admin::Preview>().is_some();
+        sender.is_console = parts.extensions.get::<node_admin::Preview>().is_some();
         Ok(sender)
     }
 }

@@ -124,7 +124,7 @@ impl Ingests {
     }
 
     /// See [`UncarriedTracks`](super::UncarriedTracks). It covers the ingests of RTMP sessions, too.
-    pub fn describe_uncarried(&self) -> Vec<serde_json::Value> {
+    pub fn describe_uncarried(&self) -> Vec<api::response::UncarriedTrack> {
         self.0.setup.uncarried.describe()
     }
 

@@ -3,12 +3,12 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
+use api::response::UncarriedTrack;
 use flv::limits::LISTED_TRACKS_MAX;
 use flv::{Track, TrackList};
 use model::{Frame, Kind, StreamKey};
 use parking_lot::{Mutex, MutexGuard};
 use relay::PublicationId;
-use serde_json::{Value, json};
 use tracing::warn;
 
 type ByPublish = HashMap<PublicationId, (StreamKey, Vec<Track>)>;
@@ -32,17 +32,15 @@ impl UncarriedTracks {
     }
 
     /// The rows for the status.
-    pub fn describe(&self) -> Vec<Value> {
+    pub fn describe(&self) -> Vec<UncarriedTrack> {
         let mut publishes: Vec<_> = self.lock().values().cloned().collect();
         publishes.sort_by(|(one, _), (other, _)| one.cmp(other));
         let rows = publishes.iter().flat_map(|(key, tracks)| {
-            tracks.iter().map(move |track| {
-                json!({
-                    "stream": key.to_string(),
-                    "kind": track.kind_name(),
-                    "track": track.id,
-                    "codec": flv::codec_name(track.codec),
-                })
+            tracks.iter().map(move |track| UncarriedTrack {
+                stream: key.to_string(),
+                kind: track.kind_name(),
+                track: track.id,
+                codec: flv::codec_name(track.codec),
             })
         });
         rows.take(ROWS_MAX).collect()

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api::response::{EdgeJob, JobState};
 use bytes::Bytes;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_client::JobsClient;
@@ -23,7 +24,6 @@ use node_lease::Leases;
 use parking_lot::{Mutex, MutexGuard};
 use problems::Inspection;
 use problems::job::Watch;
-use serde_json::Value;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -148,16 +148,23 @@ impl Outgoing {
 
 impl Running {
     /// For `selvage status`. An exchange that has failed here is listed even after it has moved to another edge.
-    pub fn describe(&self) -> Vec<Value> {
+    pub fn describe(&self) -> Vec<EdgeJob> {
         let describe = |entry: &Entry| {
             let (status, about) = (entry.job.status(), &entry.job.rule.about);
-            let mut shown = status.show();
-            shown["name"] = about.name.as_str().into();
-            shown["kind"] = about.kind.name().into();
-            shown["target"] = about.target.as_str().into();
-            // A cell of a table.
-            shown["error"] = shown["error"]["message"].clone();
-            (status.role == Role::Worker || status.error.is_some()).then_some(shown)
+            (status.role == Role::Worker || status.error.is_some()).then(|| EdgeJob {
+                name: about.name.clone(),
+                kind: about.kind.into(),
+                stream: status.id.stream,
+                target: about.target.clone(),
+                state: JobState::from(status.state).into(),
+                since: status.since,
+                failures: status.failures,
+                bytes: status.bytes,
+                skips: status.skips,
+                lag_ms: status.lag_ms,
+                srt: status.srt.map(Into::into),
+                error: status.error.map(|it| it.message),
+            })
         };
         self.lock().values().filter_map(describe).collect()
     }

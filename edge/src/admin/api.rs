@@ -7,12 +7,11 @@
 use std::sync::Arc;
 
 use api::problems::Known;
-use api::{Error, Request, Whom};
-use node::admin::{Api, ApiCall, ApiReply};
+use api::routes::{ListEvents, ListProblems};
+use api::{ApiCall, ApiReply, Error, ErrorCode, Request, Route as _, Whom};
 use node::origins::OriginList;
-
 use node::problems::Problems;
-use serde_json::json;
+use node_admin::Api;
 
 use super::status::Operators;
 use edge_cluster::library::Library;
@@ -36,16 +35,14 @@ impl Backend {
     }
 
     async fn answer(&self, call: ApiCall) -> ApiReply {
-        let request = Request::parse(&call.method, &call.target, &call.body);
+        let request = Request::parse(&call);
         match &request {
             Ok(Request::Kick(Whom::Named(whom), seconds)) => {
                 self.operators.kick(whom, *seconds).await
             }
             Ok(Request::ChangeKey(change)) => self.operators.change_key(change.clone()).await,
             // The body may have a secret.
-            Err(error) if call.target.starts_with("/keys") => {
-                ApiReply::of(Err(error.clone().into_parts()))
-            }
+            Err(error) if call.target.starts_with("/keys") => error.clone().into(),
             Ok(Request::DeleteRecording(key)) => {
                 let reply = operate::within(CALL_TIMEOUT, self.pass_on(call)).await;
                 self.library.forget(key);
@@ -59,19 +56,18 @@ impl Backend {
                         draining: self.problems.with(|node, now| node.draining(now)),
                         unreported: vec!["origins".to_owned()],
                     };
-                    ApiReply::new(200, &json!(known.list(stream.as_ref(), page)))
+                    ListProblems::reply(known.list(stream.as_ref(), page))
                 }
             },
             Ok(Request::EventLog(wanted)) => match self.ask_origin(call).await {
                 Some(reply) => reply,
                 // The edge knows no other node's events, so it would count them as lost.
-                None if wanted.resumes => ApiReply::error(503, "unavailable", "no origin answers"),
-                None => ApiReply::new(
-                    200,
-                    &json!(
-                        self.problems
-                            .with(|node, _| api::events::list(node, wanted.clone()))
-                    ),
+                None if wanted.resumes => {
+                    ApiReply::error(ErrorCode::Unavailable, "no origin answers")
+                }
+                None => ListEvents::reply(
+                    self.problems
+                        .with(|node, _| api::events::list(node, wanted.clone())),
                 ),
             },
             Ok(Request::Deploy { .. } | Request::Import(_)) => {

@@ -10,13 +10,14 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use api::{Error, KeyChange};
+use api::response::{Done, EdgeStatus, NodeDetails, OriginLink, Traces};
+use api::routes::TraceFrames;
+use api::{ApiReply, Error, KeyChange, Route as _};
 use fabric::v1::{Audience, Load};
 use model::{EdgeId, StreamKey};
-use node::admin::{Admin, Api, ApiReply};
 use node::metrics::{About, Metrics, Named, PerStream};
 use node::shutdown::Drain;
-use serde_json::{Value, json};
+use node_admin::{Admin, Api};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
 
@@ -25,7 +26,7 @@ pub(crate) use self::decisions::ToOrigin;
 use edge_access::Gate;
 use edge_cluster::peers::{self, GroupCounts};
 use edge_cluster::streams::Reachable;
-use edge_config::limits::{TRACE_FRAMES_MAX, TRACE_TIMEOUT};
+use edge_config::limits::TRACE_TIMEOUT;
 use edge_http::Web;
 use edge_ingest::Ingests;
 use edge_jobs::exchange::Exchanges;
@@ -254,12 +255,8 @@ impl Operators {
             trace: Some(Arc::new(move |stream, frames| {
                 let traces = traces.clone();
                 Box::pin(async move {
-                    ApiReply::of(
-                        traces
-                            .trace(stream, frames)
-                            .await
-                            .map_err(Error::into_parts),
-                    )
+                    let traced = traces.trace(stream, frames).await;
+                    traced.map_or_else(ApiReply::from, TraceFrames::reply)
                 })
             })),
         }
@@ -271,32 +268,29 @@ impl Operators {
             .ok_or_else(|| Error::Unavailable("this edge starts".into()))
     }
 
-    async fn describe(&self) -> Value {
-        let Some(status) = self.status.get() else {
-            return json!({"error": "this edge starts"});
-        };
+    async fn describe(&self) -> Result<NodeDetails, String> {
+        let status = self.status.get().ok_or("this edge starts")?;
         let load = status.load().await;
-        let origins: Vec<Value> = status
-            .origins
-            .borrow()
-            .iter()
-            .map(|origin| json!({"name": origin.as_str(), "link": "up"}))
-            .collect();
-        json!({
-            "node": self.id.as_str(),
-            "role": "edge",
-            "draining": self.drain.is_draining(),
-            "connections": load.connections,
-            "viewers": load.viewers,
-            "published": load.published,
-            "watched": load.watched,
-            "groups": status.groups.groups.load(Ordering::Relaxed),
-            "members": status.groups.members.load(Ordering::Relaxed),
-            "origins": origins,
-            "exchanges": status.exchanges.describe(),
-            "jobs": status.jobs.describe(),
-            "tracks_not_in_hls": status.ingests.describe_uncarried(),
-        })
+        let origins = status.origins.borrow();
+        let links = origins.iter().map(|origin| OriginLink {
+            name: origin.as_str().to_owned(),
+            link: "up",
+        });
+        let links = links.collect();
+        drop(origins);
+        Ok(NodeDetails::Edge(EdgeStatus {
+            draining: self.drain.is_draining(),
+            connections: load.connections,
+            viewers: load.viewers,
+            published: load.published,
+            watched: load.watched,
+            groups: status.groups.groups.load(Ordering::Relaxed),
+            members: status.groups.members.load(Ordering::Relaxed),
+            origins: links,
+            exchanges: status.exchanges.describe(),
+            jobs: status.jobs.describe(),
+            tracks_not_in_hls: status.ingests.describe_uncarried(),
+        }))
     }
 
     /// Answers `POST /kicks` for an address, a stream or a key.
@@ -306,9 +300,7 @@ impl Operators {
                 .ban(whom, Duration::from_secs(seconds))
                 .await
         };
-        reply
-            .await
-            .unwrap_or_else(|error| ApiReply::of(Err(error.into_parts())))
+        reply.await.unwrap_or_else(ApiReply::from)
     }
 
     /// Issues, rotates or revokes a key.
@@ -321,17 +313,17 @@ impl Operators {
             if revokes {
                 api::live::check_confirmed(&unconfirmed)?;
             }
-            Ok(prepared.issued.map_or_else(|| json!({}), |it| json!(it)))
+            Ok::<_, Error>(
+                prepared
+                    .issued
+                    .map_or_else(|| ApiReply::ok(Done {}), ApiReply::ok),
+            )
         };
-        ApiReply::of(response.await.map_err(Error::into_parts))
+        response.await.unwrap_or_else(ApiReply::from)
     }
 
     /// Traces the next key frames of a stream. Returns the IDs of their traces.
-    async fn trace(&self, stream: String, frames: u32) -> Result<Value, Error> {
-        if !(1..=TRACE_FRAMES_MAX).contains(&frames) {
-            let why = format!("frames: {frames} is not a number from 1 to {TRACE_FRAMES_MAX}");
-            return Err(Error::Invalid(why));
-        }
+    async fn trace(&self, stream: String, frames: u32) -> Result<Traces, Error> {
         if !node::telemetry::is_traced() {
             let why =
                 "this edge exports no traces: set trace.endpoint, or OTEL_EXPORTER_OTLP_ENDPOINT";
@@ -383,6 +375,7 @@ impl Operators {
             };
             return Err(Error::Unavailable(why));
         }
-        Ok(json!({"stream": &*stream, "traces": traces}))
+        let stream = stream.to_string();
+        Ok(Traces { stream, traces })
     }
 }

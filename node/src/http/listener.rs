@@ -86,11 +86,11 @@ pub struct Slot {
 
 /// Whether a connection is the administrator's. Its requests have this as an extension.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Priority(Arc<AtomicBool>);
+pub struct Priority(Arc<AtomicBool>);
 
 impl Priority {
     /// Gives or takes the priority of the connection that a request has come through, if that has a [`Slot`].
-    pub(crate) fn set(extensions: &Extensions, has_priority: bool) {
+    pub fn set(extensions: &Extensions, has_priority: bool) {
         if let Some(Self(priority)) = extensions.get() {
             priority.store(has_priority, Ordering::Relaxed);
         }

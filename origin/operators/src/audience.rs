@@ -2,22 +2,21 @@
 
 use std::time::Duration;
 
-use api::Error;
 use api::audience::{AudienceRequest, Shown};
 use api::live::{Edges, Live};
 use api::problems::Known;
+use api::{ApiReply, Error, Route as _, routes};
 use audience::limits::COUNT_EVERY_MS;
 use audience::{Change, Tracker};
 use fabric::v1::session_question::Wanted;
 use futures_util::future::join_all;
-use node::admin::ApiReply;
 use node::clock::now_ms;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 use tracing::debug;
 
 use super::Operators;
-use super::running::{Running, reply};
+use super::running::Running;
 use origin_raft::Leadership;
 
 /// While nothing is on air or watched, edges are asked at every fifth count only, for viewers of recordings.
@@ -48,9 +47,9 @@ impl Running {
         let shown = node::task::spawn_blocking(move || request.answer(&tables, now_ms())).await;
         let shown = shown.map_err(|error| Error::Unavailable(error.to_string()))?;
         Ok(match shown? {
-            Shown::List(list) => reply(list),
-            Shown::Broadcast(broadcast) => reply(broadcast),
-            Shown::History(history) => reply(history),
+            Shown::List(list) => routes::ListBroadcasts::reply(list),
+            Shown::Broadcast(broadcast) => routes::GetBroadcast::reply(broadcast),
+            Shown::History(history) => routes::GetHistory::reply(history),
             Shown::Csv(text) => ApiReply::csv(text),
         })
     }

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::response::{self, Base64, Snapshot, StoredStreams};
-use api::{Backup, Error, Page};
+use api::{ApiReply, Backup, Content, Error, Page, Route as _, routes};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::operate_client::OperateClient;
 use fabric::v1::recordings_client::RecordingsClient;
@@ -16,12 +16,12 @@ use fabric::v1::recordings_server::Recordings as _;
 use fabric::v1::{ApiCall, RecordingNames, RecordingNamesQuery, RecordingQuery};
 use futures_util::TryStreamExt as _;
 use model::{StreamKey, VhostName};
-use node::admin::{ApiReply, Content, VERSION};
+use node::admin::VERSION;
 use node::task::boxed;
 use tracing::info;
 
 use self::snapshots::Snapshots;
-use super::running::{Running, reply};
+use super::running::Running;
 
 /// Bytes of the state or of a file in one response.
 const PART_BYTES: usize = 4 << 20;
@@ -52,7 +52,7 @@ impl Backups {
 
 impl Part {
     fn into_reply(self) -> ApiReply {
-        reply(response::Part {
+        ApiReply::ok(response::Part {
             data: Base64(self.data),
             last: self.is_last,
         })
@@ -60,28 +60,35 @@ impl Part {
 }
 
 impl Running {
-    pub(super) async fn backup(&self, request: Backup) -> Result<ApiReply, Error> {
+    pub(super) async fn backup(
+        &self,
+        request: Backup,
+        call: api::ApiCall,
+    ) -> Result<ApiReply, Error> {
         if let Some(origin) = request.origin().filter(|it| *it != self.raft.name()) {
-            return self.ask_origin(origin, request.target()).await;
+            return self.ask_origin(origin, call.target).await;
         }
         let apps = self.backups.apps.clone();
         Ok(match request {
-            Backup::Begin => reply(self.take_snapshot().await?),
+            Backup::Begin => routes::TakeSnapshot::reply(self.take_snapshot().await?),
             Backup::State { id, part, .. } => {
                 self.backups.snapshots.part(&id, part).await?.into_reply()
             }
-            Backup::Streams(page) => reply(self.stored_streams(&page).await?),
+            Backup::Streams(page) => {
+                routes::ListStoredStreams::reply(self.stored_streams(&page).await?)
+            }
             Backup::Segments { stream, open, page } => {
                 let query = RecordingQuery {
                     follows: open,
                     ..RecordingQuery::default()
                 };
                 let (lists, silent) = self.lists_for(&stream, query).await?;
-                reply(api::backup::segments(&lists, &silent, &page))
+                routes::ListStoredSegments::reply(api::backup::segments(&lists, &silent, &page))
             }
-            Backup::Files { page, .. } => {
-                reply(api::backup::files(files::list(apps).await?, &page))
-            }
+            Backup::Files { page, .. } => routes::ListApplicationFiles::reply(api::backup::files(
+                files::list(apps).await?,
+                &page,
+            )),
             Backup::File { path, part, .. } => files::read(apps, path, part).await?.into_reply(),
         })
     }

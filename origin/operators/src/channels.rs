@@ -13,17 +13,16 @@ use api::channels::{
 use api::live::check_confirmed;
 use api::response::{AddedRule, Channel, Channels, CreatedChannel, Done};
 use api::settings::Changes;
-use api::{Error, Page};
+use api::{ApiReply, Error, Page};
 use bytes::Bytes;
 use jobs::{Definition, Kind};
 use ledger::access::Access;
 use ledger::tables::Write;
 use model::LogIndex;
-use node::admin::ApiReply;
 use node::task::boxed;
 use tracing::info;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided, reply};
+use super::running::{CHANGE_TIMEOUT, Running, decided};
 
 impl Running {
     pub(super) async fn channels(&self, page: Page) -> Result<Channels, Error> {
@@ -51,43 +50,45 @@ impl Running {
         if !matches!(request, ChannelRequest::Create(_)) {
             self.channel_row(&name)?;
         }
-        let (name, done) = (&name, |()| reply(Done {}));
+        let (name, done) = (&name, |()| ApiReply::ok(Done {}));
         match request {
-            ChannelRequest::Get => boxed(self.show_channel(name)).await.map(reply),
+            ChannelRequest::Get => boxed(self.show_channel(name)).await.map(ApiReply::ok),
             ChannelRequest::Card => {
                 let access = self.keys_now();
-                Ok(reply(
+                Ok(ApiReply::ok(
                     self.view(name, &self.channel_row(name)?, &access).card(),
                 ))
             }
-            ChannelRequest::Poster => self.poster(name).map(reply),
-            ChannelRequest::Create(settings) => {
-                boxed(self.create_channel(name, settings)).await.map(reply)
-            }
-            ChannelRequest::Change(settings) => {
-                boxed(self.change_channel(name, settings)).await.map(reply)
-            }
+            ChannelRequest::Poster => self.poster(name).map(ApiReply::ok),
+            ChannelRequest::Create(settings) => boxed(self.create_channel(name, settings))
+                .await
+                .map(ApiReply::ok),
+            ChannelRequest::Change(settings) => boxed(self.change_channel(name, settings))
+                .await
+                .map(ApiReply::ok),
             ChannelRequest::Delete { with_recording } => {
                 boxed(self.delete_channel(name, with_recording))
                     .await
                     .map(done)
             }
-            ChannelRequest::NewKey { grace } => {
-                boxed(self.new_stream_key(name, grace)).await.map(reply)
-            }
-            ChannelRequest::SetPoster => boxed(self.set_poster(name, body)).await.map(reply),
+            ChannelRequest::NewKey { grace } => boxed(self.new_stream_key(name, grace))
+                .await
+                .map(ApiReply::ok),
+            ChannelRequest::SetPoster => boxed(self.set_poster(name, body)).await.map(ApiReply::ok),
             ChannelRequest::RemovePoster => boxed(self.replace_poster(name, None)).await.map(done),
             ChannelRequest::NewLink { label, seconds } => {
-                boxed(self.new_link(name, label, seconds)).await.map(reply)
+                boxed(self.new_link(name, label, seconds))
+                    .await
+                    .map(ApiReply::ok)
             }
             ChannelRequest::RevokeLink(id) => boxed(self.revoke_link(name, &id)).await.map(done),
-            ChannelRequest::Preview => boxed(self.new_preview(name)).await.map(reply),
+            ChannelRequest::Preview => boxed(self.new_preview(name)).await.map(ApiReply::ok),
             ChannelRequest::SetRule(rule) => {
                 let rule = name_rule(name, *rule, &self.jobs.stored())?;
                 if let Some(refusal) = self.ask_to_confirm(&rule) {
                     return Ok(refusal);
                 }
-                boxed(self.set_rule(name, rule)).await.map(reply)
+                boxed(self.set_rule(name, rule)).await.map(ApiReply::ok)
             }
             ChannelRequest::RemoveDestination(rule) => {
                 let is_meant = |it: &str| it == rule || it == format!("{name}.{rule}");

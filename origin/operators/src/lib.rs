@@ -18,13 +18,12 @@ mod sessions;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use api::{Error, Request};
+use api::{ApiCall, ApiReply, Content, Error, Request};
 use fabric::v1;
 use fabric::v1::operate_server::{Operate, OperateServer};
-use node::admin::{Admin, ApiCall, ApiReply, Content, Left, Status};
 use node::shutdown::Drain;
 use node::task::boxed;
-use serde_json::Value;
+use node_admin::{Admin, Left, Status};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -75,8 +74,7 @@ impl Operators {
     }
 
     async fn reply(&self, call: ApiCall) -> ApiReply {
-        let reply = self.answer(call).await;
-        reply.unwrap_or_else(|error| ApiReply::of(Err(error.into_parts())))
+        self.answer(call).await.unwrap_or_else(ApiReply::from)
     }
 
     async fn answer(&self, call: ApiCall) -> Result<ApiReply, Error> {
@@ -84,20 +82,20 @@ impl Operators {
         if call.target.is_empty() {
             let status = running.raft.status(false).await;
             return match status.is_ok_and(|it| it.leader != 0) {
-                true => Ok(ApiReply::new(200, &Value::Null)),
+                true => Ok(ApiReply::ok(())),
                 false => Err(Error::Unavailable("no leader is known".into())),
             };
         }
-        let request = Request::parse(&call.method, &call.target, &call.body)?;
+        let request = Request::parse(&call)?;
         request.check_export(call.may_export)?;
         if request != (Request::Overview { names: true }) {
-            return running.answer(request, call.body).await;
+            return running.answer(request, call).await;
         }
         let mut shared = self.overview.lock().await;
         if let Some((_, overview)) = shared.as_ref().filter(|(at, _)| at.elapsed() < SHARED) {
             return Ok(overview.clone());
         }
-        let overview = running.answer(request, call.body).await?;
+        let overview = running.answer(request, call).await?;
         *shared = Some((Instant::now(), overview.clone()));
         Ok(overview)
     }

@@ -4,46 +4,51 @@ use std::collections::BTreeMap;
 
 use api::live::Live;
 use api::response::{AddedRule, Deleted, Done, Imported, Kicked, Nodes, StoredSegment};
-use api::{Error, Request, Whom};
-use bytes::Bytes;
+use api::{ApiCall, ApiReply, Error, Request, Route as _, Whom, routes};
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::session_question::Wanted;
 use fabric::v1::{SessionPage, StatusRequest};
-use node::admin::{ApiReply, VERSION};
+use node::admin::VERSION;
 use node::task::{Boxed, boxed};
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, reply};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
 
 impl Running {
-    /// `body` is that of the request.
+    /// `request` was read from `call`.
     pub(super) fn answer(
         &self,
         request: Request,
-        body: Bytes,
+        call: ApiCall,
     ) -> Boxed<'_, Result<ApiReply, Error>> {
-        let done = |()| reply(Done {});
+        let done = |()| ApiReply::ok(Done {});
         boxed(async move {
             match request {
                 Request::Document => {
                     let document = serde_json::from_str(api::OPENAPI).unwrap_or_default();
-                    Ok(ApiReply::new(200, &document))
+                    Ok(routes::GetDocument::reply(document))
                 }
                 Request::Overview { names } => {
                     let show = |live: &Live<'_>| Ok(live.overview(names, node::clock::now_ms()));
                     let mut overview = self.live(&show).await?;
                     api::cluster::add_origins(&mut overview, &self.raft.status(false).await?);
-                    Ok(reply(overview))
+                    Ok(routes::GetOverview::reply(overview))
                 }
-                Request::Problems(stream, page) => {
-                    Ok(reply(self.known().await.list(stream.as_ref(), &page)))
-                }
+                Request::Problems(stream, page) => Ok(routes::ListProblems::reply(
+                    self.known().await.list(stream.as_ref(), &page),
+                )),
                 Request::EventLog(wanted) => {
                     let events = (self.problems).with(|node, _| api::events::list(node, wanted));
-                    Ok(reply(events))
+                    Ok(routes::ListEvents::reply(events))
                 }
-                Request::Nodes => self.nodes().await.map(reply),
-                Request::Streams(page) => self.live(&|live| Ok(reply(live.streams(&page)))).await,
-                Request::Stream(key) => self.live(&|live| live.stream(&key).map(reply)).await,
+                Request::Nodes => self.nodes().await.map(routes::ListNodes::reply),
+                Request::Streams(page) => {
+                    self.live(&|live| Ok(routes::ListStreams::reply(live.streams(&page))))
+                        .await
+                }
+                Request::Stream(key) => {
+                    self.live(&|live| live.stream(&key).map(routes::GetStream::reply))
+                        .await
+                }
                 Request::Clients {
                     stream,
                     after,
@@ -57,77 +62,98 @@ impl Running {
                         stream: stream.map(|key| key.path()).unwrap_or_default(),
                     };
                     let edges = self.edges(Wanted::Page(page)).await;
-                    Ok(reply(api::live::clients(&edges, limit)))
+                    Ok(routes::ListClients::reply(api::live::clients(
+                        &edges, limit,
+                    )))
                 }
                 Request::Kick(Whom::Client(id), seconds) => {
                     self.kick_client(id, seconds).await?;
-                    Ok(reply(Kicked { closed: None }))
+                    Ok(routes::Kick::reply(Kicked { closed: None }))
                 }
                 Request::Kick(Whom::Named(whom), seconds) => {
                     self.ban(whom, seconds, false).await?;
-                    Ok(reply(Kicked { closed: Some(0) }))
+                    Ok(routes::Kick::reply(Kicked { closed: Some(0) }))
                 }
-                Request::Bans => Ok(reply(self.bans().await)),
+                Request::Bans => Ok(routes::ListBans::reply(self.bans().await)),
                 Request::LiftBan(whom) => self.lift_ban(whom).await.map(done),
-                Request::Channels(page) => boxed(self.channels(page)).await.map(reply),
-                Request::Channel(name, request) => boxed(self.channel(name, request, body)).await,
-                Request::Presets => Ok(reply(api::channels::presets())),
-                Request::Keys => Ok(reply(self.keys().await)),
+                Request::Channels(page) => boxed(self.channels(page))
+                    .await
+                    .map(routes::ListChannels::reply),
+                Request::Channel(name, request) => {
+                    boxed(self.channel(name, request, call.body)).await
+                }
+                Request::Presets => Ok(routes::ListPresets::reply(api::channels::presets())),
+                Request::Keys => Ok(routes::ListKeys::reply(self.keys().await)),
                 Request::ChangeKey(change) => Ok(self
                     .change_key(change)
                     .await?
-                    .map_or_else(|| done(()), reply)),
+                    .map_or_else(|| done(()), routes::IssueKey::reply)),
                 Request::Recordings { page, scan } => {
                     let all = self.summaries(scan).await?;
-                    Ok(reply(api::recordings::list(&all, &page)))
+                    Ok(routes::ListRecordings::reply(api::recordings::list(
+                        &all, &page,
+                    )))
                 }
-                Request::Recording(key) => self.recording(&key).await.map(reply),
-                Request::Record(key, record) => self.record(&key, record).await.map(reply),
+                Request::Recording(key) => {
+                    self.recording(&key).await.map(routes::GetRecording::reply)
+                }
+                Request::Record(key, record) => {
+                    self.record(&key, record).await.map(routes::Record::reply)
+                }
                 Request::DeleteRecording(key) => {
                     let segments = self.delete_recording(&key).await?;
-                    Ok(reply(Deleted { segments }))
+                    Ok(routes::DeleteRecording::reply(Deleted { segments }))
                 }
                 Request::Session(key, request) => self.session(&key, request).await,
-                Request::Segments(key) => self.segments(&key).await.map(reply),
+                Request::Segments(key) => {
+                    self.segments(&key).await.map(routes::ListSegments::reply)
+                }
                 Request::Segment(key, piece) => self.read(&key, piece).await.map(ApiReply::segment),
                 Request::StoreSegment(key, piece, position) => {
-                    let copies = self.store(&key, piece, body, position).await?;
-                    Ok(reply(StoredSegment { copies }))
+                    let copies = self.store(&key, piece, call.body, position).await?;
+                    Ok(routes::StoreSegment::reply(StoredSegment { copies }))
                 }
-                Request::Apps => Ok(reply(self.applications().await)),
-                Request::AppLog(after) => self.app_log(&after).await.map(reply),
-                Request::ReloadApp(app) => self.reload(app).await.map(reply),
-                Request::Deploy { app, files } => self.deploy(&app, files).await.map(reply),
+                Request::Apps => Ok(routes::ListApplications::reply(self.applications().await)),
+                Request::AppLog(after) => self.app_log(&after).await.map(routes::GetLog::reply),
+                Request::ReloadApp(app) => {
+                    self.reload(app).await.map(routes::ReloadApplication::reply)
+                }
+                Request::Deploy { app, files } => self
+                    .deploy(&app, files)
+                    .await
+                    .map(routes::DeployApplication::reply),
                 Request::Import(import) => {
                     let changed = self.import(*import).await?;
-                    Ok(reply(Imported { changed }))
+                    Ok(routes::ImportObject::reply(Imported { changed }))
                 }
                 Request::Jobs => {
                     self.catch_up().await;
-                    Ok(reply(self.jobs.list(&self.known().await).await))
+                    Ok(routes::ListJobs::reply(
+                        self.jobs.list(&self.known().await).await,
+                    ))
                 }
                 Request::AddRule(rule) => {
                     if let Some(refusal) = self.ask_to_confirm(&rule) {
                         return Ok(refusal);
                     }
                     let name = decided(CHANGE_TIMEOUT, self.jobs.add(*rule)).await?;
-                    Ok(reply(AddedRule { name }))
+                    Ok(routes::AddRule::reply(AddedRule { name }))
                 }
                 Request::RemoveRule(name) => self.remove_rule(&name).await.map(done),
                 Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
                     .await
                     .map(done),
-                Request::Backup(request) => boxed(self.backup(request)).await,
+                Request::Backup(request) => boxed(self.backup(request, call)).await,
                 Request::Audience(request) => boxed(self.audience(request)).await,
                 Request::Objects(page) => {
                     self.objects(Box::new(move |it| {
-                        Ok(reply(api::state::objects(it, &page)))
+                        Ok(routes::ListObjects::reply(api::state::objects(it, &page)))
                     }))
                     .await
                 }
                 Request::Object(name, page) => {
                     self.objects(Box::new(move |it| {
-                        api::state::object(it, &name, &page).map(reply)
+                        api::state::object(it, &name, &page).map(routes::GetObject::reply)
                     }))
                     .await
                 }
@@ -138,10 +164,7 @@ impl Running {
     /// The refusal of a rule whose host the operator has yet to confirm.
     pub(super) fn ask_to_confirm(&self, rule: &jobs::Definition) -> Option<ApiReply> {
         let host = self.jobs.host_to_confirm(rule)?;
-        Some(ApiReply::new(
-            409,
-            &serde_json::json!(api::jobs::unconfirmed(&host)),
-        ))
+        Some(ApiReply::new(409, &api::jobs::unconfirmed(&host)))
     }
 
     /// Returns when the rule's jobs have ended.

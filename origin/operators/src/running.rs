@@ -8,7 +8,6 @@ use api::Error;
 use api::live::Edges;
 use api::problems::Known;
 use fabric::v1::session_question::Wanted;
-use node::admin::ApiReply;
 use node::origins::{Call, Origin, ask_all};
 use node::problems::Problems;
 use tokio::sync::watch;
@@ -96,11 +95,6 @@ impl Running {
     ) -> Vec<(String, Result<T, Status>)> {
         ask_all(self.raft.others().await, timeout, ask).await
     }
-}
-
-/// A successful response.
-pub(super) fn reply(response: impl serde::Serialize) -> ApiReply {
-    ApiReply::new(200, &serde_json::json!(response))
 }
 
 /// Waits for what needs a majority of the origins.

@@ -24,8 +24,6 @@ use super::running::Running;
 /// How long one origin may take to send or store a segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-const _: () = assert!(node::admin::SEGMENT_MAX as u64 == FILE_BYTES_MAX);
-
 impl Running {
     pub(super) async fn segments(&self, key: &StreamKey) -> Result<Segments, Error> {
         let (lists, silent) = self.lists(key, 0).await?;

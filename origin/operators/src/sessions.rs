@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use api::Error;
 use api::recordings::{incomplete, nothing};
 use api::response::{self, Deleted, SessionSegments, StoppedSession, Ticket};
 use api::sessions::{Reports, SessionRequest, show, show_ticket};
+use api::{ApiReply, Error, Route as _, routes};
 use fabric::v1::RecordingQuery;
 use fabric::v1::recordings_client::RecordingsClient;
 use model::{LogIndex, StreamKey};
-use node::admin::ApiReply;
 use node::task::boxed;
 use recording::sessions::{
     CACHED_FOR, Grouping, Inventory, NoSession, Selector, Session, Tickets, Title,
@@ -18,7 +17,7 @@ use recording::{Piece, Timeline, packed};
 use tokio::time::Instant;
 use tracing::info;
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided, reply};
+use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
 use origin_raft::not_enabled;
 use origin_recorder::catalog::{self, Row};
 
@@ -69,19 +68,26 @@ impl Running {
         request: SessionRequest,
     ) -> Result<ApiReply, Error> {
         match request {
-            SessionRequest::Get(selector) => self.session_segments(key, selector).await.map(reply),
+            SessionRequest::Get(selector) => self
+                .session_segments(key, selector)
+                .await
+                .map(routes::GetSession::reply),
             SessionRequest::Change {
                 selector,
                 title,
                 is_hidden,
             } => boxed(self.relabel(key, selector, title, is_hidden))
                 .await
-                .map(reply),
-            SessionRequest::Delete(selector) => {
-                boxed(self.delete_session(key, selector)).await.map(reply)
-            }
-            SessionRequest::Stop => boxed(self.stop_session(key)).await.map(reply),
-            SessionRequest::Ticket => boxed(self.issue_ticket(key)).await.map(reply),
+                .map(routes::ChangeSession::reply),
+            SessionRequest::Delete(selector) => boxed(self.delete_session(key, selector))
+                .await
+                .map(routes::DeleteSession::reply),
+            SessionRequest::Stop => boxed(self.stop_session(key))
+                .await
+                .map(routes::StopSession::reply),
+            SessionRequest::Ticket => boxed(self.issue_ticket(key))
+                .await
+                .map(routes::IssueTicket::reply),
         }
     }
 

@@ -1,7 +1,7 @@
 //! The entry points of the fuzz targets.
 
-use crate::Request;
 use crate::sessions::SessionRequest;
+use crate::{ApiCall, Request};
 
 /// The input is a target, a line feed, and a body.
 ///
@@ -12,7 +12,7 @@ pub fn request(input: &[u8]) {
     let target = String::from_utf8_lossy(parts.next().unwrap_or_default());
     let body = parts.next().unwrap_or_default();
     for method in ["GET", "HEAD", "POST", "PUT", "DELETE"] {
-        if let Ok(request) = Request::parse(method, &target, body) {
+        if let Ok(request) = Request::parse(&ApiCall::new(method, &target, body.to_vec())) {
             let is_change = matches!(
                 request,
                 Request::Kick(..)

@@ -1,19 +1,30 @@
-//! The admin API, `/api/v1`, without I/O: [`Request::parse`] reads a request, and the other modules make a
-//! [`response`] of what the nodes of a cluster report. An origin collects those reports.
+//! The admin API, `/api/v1`, without I/O.
 //!
-//! `openapi.json` describes every route. Times are seconds since 1970.
+//! ```text
+//! command ─ Route::call ─▶ ApiCall ─ Request::parse ─▶ Request ─▶ an origin collects reports ─▶ response ─▶ ApiReply
+//! ```
+//!
+//! | module | content |
+//! |---|---|
+//! | [`routes`] | the table of all routes, from which `openapi.json` is generated |
+//! | [`input`], [`response`], [`settings`] | the types of parameters, bodies and responses, for the server and for the commands |
+//! | the others | make responses of what the nodes of a cluster report |
+//!
+//! Times are seconds since 1970.
 
 #![forbid(unsafe_code)]
 
 pub mod apps;
 pub mod audience;
 pub mod backup;
+mod call;
 pub mod channels;
 pub mod cluster;
 pub mod events;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
+pub mod input;
 pub mod jobs;
 pub mod keys;
 pub mod live;
@@ -22,6 +33,7 @@ pub mod problems;
 pub mod recordings;
 mod request;
 pub mod response;
+pub mod routes;
 pub mod sessions;
 pub mod settings;
 pub mod state;
@@ -30,17 +42,16 @@ mod word;
 
 use tonic::{Code, Status};
 
+pub use self::call::{ApiCall, ApiReply, Content, read_json};
 pub use self::keys::{KeyChange, NewKey, Prepared};
 pub use self::page::Page;
 pub use self::request::{Backup, ClientId, Import, Request, Whom};
+pub use self::response::ErrorCode;
+pub use self::routes::Route;
 pub use self::word::{Word, Words};
 
 /// Bytes of a request or a response on its way between an edge and an origin. The largest is a recording segment.
-#[allow(
-    clippy::cast_possible_truncation,
-    reason = "a segment is kept in memory"
-)]
-pub const MESSAGE_MAX: usize = recording::limits::FILE_BYTES_MAX as usize + (1 << 20);
+pub const MESSAGE_MAX: usize = routes::SEGMENT_MAX + (1 << 20);
 
 /// The OpenAPI document.
 pub const OPENAPI: &str = include_str!("../openapi.json");
@@ -55,7 +66,7 @@ pub enum Error {
     /// There is no such route or thing.
     NotFound(String),
     /// The route has only these methods.
-    Method(&'static str),
+    Method(String),
     /// The request is well formed, but cannot be carried out as things are.
     Refused(String),
     /// The cluster cannot answer now.
@@ -65,15 +76,19 @@ pub enum Error {
 impl Error {
     /// The HTTP status, the code for programs, and the message for people.
     #[must_use]
-    pub fn into_parts(self) -> (u16, &'static str, String) {
-        match self {
-            Self::Invalid(why) => (400, "invalid", why),
-            Self::Forbidden(why) => (403, "forbidden", why),
-            Self::NotFound(why) => (404, "not_found", why),
-            Self::Method(all) => (405, "method_not_allowed", format!("this path takes: {all}")),
-            Self::Refused(why) => (409, "refused", why),
-            Self::Unavailable(why) => (503, "unavailable", why),
-        }
+    pub fn into_parts(self) -> (u16, ErrorCode, String) {
+        let (code, message) = match self {
+            Self::Invalid(why) => (ErrorCode::Invalid, why),
+            Self::Forbidden(why) => (ErrorCode::Forbidden, why),
+            Self::NotFound(why) => (ErrorCode::NotFound, why),
+            Self::Method(all) => (
+                ErrorCode::MethodNotAllowed,
+                format!("this path takes: {all}"),
+            ),
+            Self::Refused(why) => (ErrorCode::Refused, why),
+            Self::Unavailable(why) => (ErrorCode::Unavailable, why),
+        };
+        (code.status(), code, message)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Long lists in pages.
 
+use crate::input::{PAGE_DEFAULT, PageQuery};
 use crate::response::Paging;
 
 /// Which part of a list is wanted.
@@ -11,12 +12,17 @@ pub struct Page {
     pub limit: usize,
 }
 
-impl Page {
-    pub(crate) const LIMIT: usize = 100;
-    pub(crate) const LIMIT_MAX: usize = 1_000;
-    /// Each page of recordings walks the whole catalog, so one page may hold about 10 MB of them.
-    pub(crate) const RECORDINGS_MAX: usize = 100_000;
+impl<const MAX: u64> From<PageQuery<MAX>> for Page {
+    fn from(query: PageQuery<MAX>) -> Self {
+        let limit = query.limit.map_or(PAGE_DEFAULT, |it| it.0);
+        Self {
+            after: query.after.unwrap_or_default(),
+            limit: limit.try_into().unwrap_or(usize::MAX),
+        }
+    }
+}
 
+impl Page {
     /// This page of `all`, which have unique names and any order.
     pub(crate) fn of<T, U>(
         &self,

@@ -8,6 +8,7 @@ use recording::limits::FILE_BYTES_MAX;
 use recording::sessions::Grouping;
 use recording::{Catalog, Content, LogStart, Piece, Recording, Timeline, packed, seal};
 
+use crate::input::Position;
 use crate::response::{self, Recordings, Segments, Session};
 use crate::sessions::{self, Reports};
 use crate::{Error, Page};
@@ -20,21 +21,15 @@ pub struct ImportPosition {
 }
 
 impl ImportPosition {
-    /// Reads the parameter `position`.
-    pub(crate) fn read(text: Option<&str>) -> Result<Self, Error> {
-        let (step, is_last) = match text {
+    pub(crate) const fn of(position: Option<Position>) -> Self {
+        let (step, is_last) = match position {
             None => (Step::Unmarked, false),
-            Some("first") => (Step::First, false),
-            Some("middle") => (Step::Next, false),
-            Some("last") => (Step::Next, true),
-            Some("only") => (Step::First, true),
-            Some(_) => {
-                return Err(Error::Invalid(
-                    "position: expected first, middle, last or only".into(),
-                ));
-            }
+            Some(Position::First) => (Step::First, false),
+            Some(Position::Middle) => (Step::Next, false),
+            Some(Position::Last) => (Step::Next, true),
+            Some(Position::Only) => (Step::First, true),
         };
-        Ok(Self { step, is_last })
+        Self { step, is_last }
     }
 }
 

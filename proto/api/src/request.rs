@@ -1,30 +1,32 @@
-//! What a method, a path, a query and a body ask for.
+//! What a request asks of the cluster. The functions here check what the types of [`input`](crate::input) cannot.
 
-mod audience;
-mod backup;
-mod channels;
-mod fields;
+pub(crate) mod audience;
+pub(crate) mod backup;
+pub(crate) mod channels;
 mod import;
-mod sessions;
+pub(crate) mod keys;
+pub(crate) mod recordings;
+pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 
 use std::fmt;
 
-use access::channel::{ChannelName, Role};
-use jobs::ladder::{Renditions, Rung};
-use jobs::{Definition, Kind};
-use model::{StreamKey, VhostName, url};
+use access::channel::ChannelName;
+use jobs::Definition;
+use model::{StreamKey, VhostName};
 use recording::Piece;
 
 pub use self::backup::Backup;
-use self::fields::{Body, Query};
 pub use self::import::Import;
 use crate::audience::AudienceRequest;
 use crate::channels::ChannelRequest;
+use crate::input::{
+    Choice, ClientsQuery, Encoding, EventLogQuery, Files, PageQuery, StreamPath, StreamQuery, Text,
+};
 use crate::recordings::ImportPosition;
 use crate::sessions::SessionRequest;
-use crate::{Error, KeyChange, NewKey, Page};
+use crate::{Error, KeyChange, Page};
 
 /// A valid request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -144,12 +146,6 @@ pub struct ClientId {
     pub number: u64,
 }
 
-/// The longest ban, grace period and validity.
-const SECONDS_MAX: u64 = u32::MAX as u64;
-
-/// Bytes of a secret that an operator brings.
-const SECRET_MAX: usize = 1024;
-
 impl fmt::Display for ClientId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.edge, self.number)
@@ -167,141 +163,6 @@ impl ClientId {
 }
 
 impl Request {
-    /// `target` is the path and the query, without `/api/v1`.
-    ///
-    /// # Errors
-    /// There is no such route, or a parameter is unknown, missing or invalid.
-    pub fn parse(method: &str, target: &str, body: &[u8]) -> Result<Self, Error> {
-        let (path, query) = url::split_query(target);
-        let path = path.strip_prefix('/').unwrap_or(path);
-        let (kind, rest) = path
-            .split_once('/')
-            .map_or((path, None), |(a, b)| (a, Some(b)));
-        let mut query = Query::new(query);
-        let allowed = methods(kind, rest).ok_or_else(|| no_route(path))?;
-        let method = if method == "HEAD" { "GET" } else { method };
-        if !allowed.split(", ").any(|it| it == method) {
-            return Err(Error::Method(allowed));
-        }
-        let name = || {
-            let rest = rest.unwrap_or_default();
-            // A name may have a slash, but no name of a key, an application or a rule.
-            let rest = match kind {
-                "keys" | "apps" | "jobs" => rest.split('/').next().unwrap_or_default(),
-                _ => rest,
-            };
-            let decoded = url::decode_strict(rest).map(String::from);
-            decoded
-                .ok_or_else(|| invalid("expected UTF-8, and two hexadecimal digits after each %"))
-        };
-        let named_stream = || {
-            let key = StreamKey::at_path(VhostName::default_vhost(), &name()?);
-            key.map_err(|why| Error::NotFound(format!("there is no such stream: {why}")))
-        };
-        let named_segment = || {
-            let piece = name()?.parse();
-            piece.map_err(|_| invalid("expected the name of a segment, as /segments lists it"))
-        };
-        let request = match (method, kind, rest) {
-            ("GET", "openapi.json", _) => Self::Document,
-            ("GET", "overview", _) => Self::Overview {
-                names: query.flag("names")?,
-            },
-            ("GET", "problems", _) => Self::Problems(
-                query.text("stream")?.as_deref().map(stream).transpose()?,
-                query.page()?,
-            ),
-            ("GET", "event-log", _) => {
-                let Page { after, limit } = query.page()?;
-                let after = crate::some(&after).map(str::parse).transpose();
-                Self::EventLog(crate::events::Wanted {
-                    after: after.map_err(|()| {
-                        invalid("after: expected a position from next or from a line id:, or 0 for all events")
-                    })?,
-                    limit,
-                    resumes: query.flag("resumes")?,
-                })
-            }
-            ("GET", "audience", _) => Self::Audience(audience::parse(rest, &mut query)?),
-            ("GET", "history", _) => Self::Audience(audience::history(&mut query)?),
-            ("GET", "nodes", _) => Self::Nodes,
-            ("GET", "streams", None) => Self::Streams(query.page()?),
-            ("GET", "streams", Some(_)) => Self::Stream(named_stream()?),
-            ("GET", "clients", _) => {
-                let Page { after, limit } = query.page()?;
-                let after = crate::some(&after).map(ClientId::parse).transpose()?;
-                let stream = query.text("stream")?.as_deref().map(stream).transpose()?;
-                Self::Clients {
-                    stream,
-                    after,
-                    limit,
-                }
-            }
-            ("POST", "kicks", _) => Body::read(body, kick)?,
-            ("GET", "bans", _) => Self::Bans,
-            ("DELETE", "bans", _) => Self::LiftBan(name()?),
-            (_, "channels", _) => channels::parse(method, rest, &mut query, body)?,
-            ("GET", "presets", _) => Self::Presets,
-            (_, "keys", Some(_)) if Role::of(&name()?).is_some() => {
-                let why = "this key belongs to a channel, and is changed there";
-                return Err(Error::Refused(why.to_owned()));
-            }
-            ("GET", "keys", _) => Self::Keys,
-            ("POST", "keys", None) => Body::read(body, new_key)?,
-            ("POST", "keys", Some(_)) => Body::read(body, |body| rotation(name()?, body))?,
-            ("DELETE", "keys", _) => Self::ChangeKey(KeyChange::Revoke(name()?)),
-            ("GET", "recordings", None) => Self::Recordings {
-                page: query.page_of(Page::RECORDINGS_MAX)?,
-                scan: query.flag("scan")?,
-            },
-            ("GET", "recordings", Some(_)) => Self::Recording(named_stream()?),
-            ("POST", "recordings", _) => {
-                Self::Record(named_stream()?, Body::read(body, |it| it.flag("record"))?)
-            }
-            ("DELETE", "recordings", _) => Self::DeleteRecording(named_stream()?),
-            (_, "sessions", _) => Self::Session(
-                required_stream(&mut query)?,
-                sessions::parse(method, &name()?, &mut query, body)?,
-            ),
-            ("POST", "tickets", _) => Self::Session(
-                required_stream(&mut query)?,
-                Body::read(body, |_| Ok(SessionRequest::Ticket))?,
-            ),
-            ("GET", "segments", None) => Self::Segments(required_stream(&mut query)?),
-            ("GET", "segments", Some(_)) => {
-                Self::Segment(required_stream(&mut query)?, named_segment()?)
-            }
-            ("PUT", "segments", _) => {
-                let position = ImportPosition::read(query.text("position")?.as_deref())?;
-                Self::StoreSegment(required_stream(&mut query)?, named_segment()?, position)
-            }
-            ("GET", "apps", None) => Self::Apps,
-            ("GET", "apps", Some(_)) => Self::AppLog(query.text("after")?.unwrap_or_default()),
-            ("POST", "apps", Some(rest)) if rest.ends_with("/deploy") => Self::Deploy {
-                app: name()?,
-                files: Some(Body::read(body, files)?),
-            },
-            ("POST", "apps", Some(rest)) if rest.ends_with("/rollback") => Self::Deploy {
-                app: name()?,
-                files: Body::read(body, |_| Ok(None))?,
-            },
-            ("POST", "apps", Some(rest)) if rest.ends_with("/import") => {
-                Self::Import(Box::new(Body::read(body, |it| Import::read(&name()?, it))?))
-            }
-            ("POST", "apps", _) => Self::ReloadApp(name()?),
-            ("GET", "jobs", _) => Self::Jobs,
-            ("POST", "jobs", None) => Body::read(body, new_rule)?,
-            ("POST", "jobs", Some(_)) => Self::RestartRule(name()?),
-            ("DELETE", "jobs", _) => Self::RemoveRule(name()?),
-            ("GET", "objects", None) => Self::Objects(query.page()?),
-            ("GET", "objects", Some(_)) => Self::Object(name()?, query.page()?),
-            (_, "backup", Some(rest)) => Self::Backup(Backup::parse(method, rest, &mut query)?),
-            _ => return Err(no_route(path)),
-        };
-        query.finish()?;
-        Ok(request)
-    }
-
     /// The node that checks the token lets the read-only token send any `GET`, but that token must not export recordings.
     ///
     /// # Errors
@@ -324,216 +185,67 @@ impl Request {
     }
 }
 
-/// The methods of a path, whose first segment is `kind`.
-fn methods(kind: &str, rest: Option<&str>) -> Option<&'static str> {
-    let action = rest
-        .and_then(|rest| rest.split_once('/'))
-        .map(|(_, action)| action);
-    Some(match (kind, rest, action) {
-        (_, Some(""), _) => return None,
-        ("backup", Some(rest), _) => return Backup::methods(rest),
-        ("channels", _, _) => return channels::methods(rest),
-        ("presets", None, _) => "GET",
-        (
-            "openapi.json" | "overview" | "nodes" | "clients" | "bans" | "apps" | "recordings"
-            | "segments" | "problems" | "event-log",
-            None,
-            _,
-        )
-        | ("streams" | "objects", _, _)
-        | ("audience", _, None)
-        | ("history", None, _)
-        | ("apps", Some("log"), _) => "GET",
-        ("kicks" | "tickets", None, _)
-        | ("sessions", Some("stop"), _)
-        | ("keys", _, Some("rotate"))
-        | ("apps", _, Some("reload" | "deploy" | "rollback" | "import"))
-        | ("jobs", _, Some("restart")) => "POST",
-        ("keys" | "jobs", None, _) => "GET, POST",
-        ("bans", Some(_), _) | ("keys" | "jobs", Some(_), None) => "DELETE",
-        ("segments", Some(_), None) => "GET, PUT",
-        ("recordings", Some(_), _) | ("sessions", Some(_), None) => "GET, POST, DELETE",
-        _ => return None,
-    })
-}
-
-fn kick(body: &mut Body) -> Result<Request, Error> {
-    let seconds = body.number("seconds", 0..=SECONDS_MAX)?.unwrap_or_default();
-    let mut named = Vec::new();
-    if let Some(client) = body.text("client")? {
-        named.push(Whom::Client(ClientId::parse(&client)?));
-    }
-    if let Some(path) = body.text("stream")? {
-        named.push(Whom::Named(stream(&path)?.path()));
-    }
-    if let Some(network) = body.text("address")? {
-        let address = network.split('/').next().unwrap_or_default();
-        if address.parse::<std::net::IpAddr>().is_err() {
-            return Err(invalid(
-                "address: expected one such as 192.0.2.7 or 10.0.0.0/8",
-            ));
-        }
-        named.push(Whom::Named(network));
-    }
-    if let Some(key) = body.text("key")? {
-        // It would name a stream or a network.
-        if key.contains('/') || key.parse::<std::net::IpAddr>().is_ok() {
-            return Err(invalid("key: expected the name of a key"));
-        }
-        named.push(Whom::Named(key));
-    }
-    match <[Whom; 1]>::try_from(named) {
-        Ok([whom]) => Ok(Request::Kick(whom, seconds)),
-        Err(_) => Err(invalid(
-            "expected exactly one of client, stream, address and key",
-        )),
-    }
-}
-
-fn new_key(body: &mut Body) -> Result<Request, Error> {
-    let at_once = body.number("at_once", 1..=100)?.unwrap_or_default();
-    let may = body.words(
-        "may",
-        &[
-            "publish",
-            "play",
-            "read",
-            "write",
-            "peer",
-            "increment",
-            "append",
-            "presence",
-        ],
-    )?;
-    let name = body.text("name")?;
-    let name = name.ok_or_else(|| invalid("name is missing"))?;
-    if Role::of(&name).is_some() {
-        return Err(invalid("name: expected one without a colon"));
-    }
-    Ok(Request::ChangeKey(KeyChange::Issue(NewKey {
-        name,
-        may: may.map_or_else(|| "publish".to_owned(), |may| may.join(",")),
-        on: body.text("on")?.unwrap_or_default(),
-        public: body.text("as")?.unwrap_or_default(),
-        seconds: body.number("seconds", 0..=SECONDS_MAX)?,
-        at_once: at_once.try_into().unwrap_or(u32::MAX),
-        secret: secret(body)?,
-    })))
-}
-
-fn rotation(name: String, body: &mut Body) -> Result<Request, Error> {
-    Ok(Request::ChangeKey(KeyChange::Rotate {
-        name,
-        grace: body.number("grace", 0..=SECONDS_MAX)?.unwrap_or_default(),
-        secret: secret(body)?,
+pub(crate) fn events(
+    EventLogQuery {
+        after,
+        limit,
+        resumes,
+    }: EventLogQuery,
+) -> Result<Request, Error> {
+    let Page { after, limit } = PageQuery { after, limit }.into();
+    let after = crate::some(&after).map(str::parse).transpose();
+    let why = "after: expected a position from next or from a line id:, or 0 for all events";
+    let after = after.map_err(|()| invalid(why))?;
+    Ok(Request::EventLog(crate::events::Wanted {
+        after,
+        limit,
+        resumes,
     }))
 }
 
-fn secret(body: &mut Body) -> Result<Option<model::Secret>, Error> {
-    let is_special = |c: char| c.is_whitespace() || c.is_control() || "&?=/\\\"%#+".contains(c);
-    match body.secret("key")? {
-        Some(secret) if secret.expose().len() > SECRET_MAX => Err(Error::Invalid(format!(
-            "a key has at most {SECRET_MAX} bytes"
-        ))),
-        Some(secret) if secret.expose().contains(is_special) => Err(invalid(
-            "a key has no spaces, lines, &, ?, = and /, because clients add it to an address",
-        )),
-        secret => Ok(secret),
-    }
-}
-
-/// The files of a deployment, as the Raft log has them.
-fn files(body: &mut Body) -> Result<String, Error> {
-    let mut files = body.texts("files")?;
-    match body.text("encoding")?.as_deref() {
-        None | Some("utf-8") => {
-            for text in files.values_mut() {
-                *text = text.bytes().map(char::from).collect();
-            }
-        }
-        Some("latin1") => {}
-        Some(_) => return Err(invalid("encoding: expected utf-8 or latin1")),
-    }
-    serde_json::to_string(&files).map_err(|why| Error::Invalid(why.to_string()))
-}
-
-fn new_rule(body: &mut Body) -> Result<Request, Error> {
-    let kinds = [Kind::Push, Kind::Pull, Kind::Renditions, Kind::Fallback];
-    let kind = body
-        .text("kind")?
-        .and_then(|name| kinds.into_iter().find(|it| it.name() == name));
-    let streams = body.text("streams")?;
-    let streams = streams.ok_or_else(|| invalid("streams is missing"))?;
-    // Names of streams are logged and listed, so a URL in their place would show its secrets.
-    if streams.contains("://") {
-        return Err(invalid(
-            "streams: expected a stream such as live/a, not a URL",
-        ));
-    }
-    Ok(Request::AddRule(Box::new(definition(body, kind, streams)?)))
-}
-
-/// The other fields of a rule.
-fn definition(body: &mut Body, kind: Option<Kind>, streams: String) -> Result<Definition, Error> {
-    let mut urls = Vec::from_iter(body.secret("url")?);
-    let fallback = body.list("fallback")?;
-    if !fallback.is_empty() && (urls.is_empty() || kind != Some(Kind::Pull)) {
-        return Err(invalid(
-            "fallback: expected it only beside the url of a pull",
-        ));
-    }
-    urls.extend(fallback.into_iter().map(model::Secret::new));
-    let rungs = body.objects("transcode", rung)?;
-    Ok(Definition {
-        kind: kind.ok_or_else(|| invalid("kind: expected push, pull, renditions or fallback"))?,
-        name: body.text("name")?.unwrap_or_default(),
-        streams,
-        urls,
-        key: body.secret("key")?.unwrap_or_default(),
-        // It would name a file of the workers.
-        ca: None,
-        ca_pem: body.text("ca")?.unwrap_or_default(),
-        omits_silence: body.given_flag("silence")? == Some(false),
-        on_demand: body.option("on_demand")?,
-        copy_audio: body.option("copy_audio")?,
-        drop_audio: body.option("drop_audio")?,
-        variant: body.text("variant")?.unwrap_or_default(),
-        rendition: body.text("rendition")?.unwrap_or_default(),
-        priority: body.number("priority", 1..=9)?,
-        slate: jobs::fallback::Settings {
-            file: body.text("file")?.unwrap_or_default(),
-            image: body.text("image")?.unwrap_or_default(),
-            image_path: None,
-            stream: body.text("stream")?.unwrap_or_default(),
-            seconds: body.number("seconds", 1..=SECONDS_MAX)?,
-            always: body.option("always")?,
-            after_end: body.option("after_end")?,
-        },
-        renditions: Renditions {
-            default_ladder: body.option("transcode")?,
-            convert_audio: body.option("convert_audio")?,
-            rungs,
-            suffixes: body.list("suffixes")?,
-            languages: body.list("languages")?,
-        },
-        is_confirmed: body.option("confirm_host")?,
+pub(crate) fn clients((filter, page): (ClientsQuery, PageQuery)) -> Result<Request, Error> {
+    let Page { after, limit } = page.into();
+    Ok(Request::Clients {
+        stream: optional_stream(filter.stream)?,
+        after: crate::some(&after).map(ClientId::parse).transpose()?,
+        limit,
     })
 }
 
-fn rung(body: &mut Body) -> Result<Rung, Error> {
-    let height = body.number("height", 16..=4_320)?;
-    let height = height.and_then(|it| u16::try_from(it).ok());
-    let (height, bitrate) = (height.zip(body.bitrate("bitrate")?))
-        .ok_or_else(|| invalid("transcode: expected a height and a bitrate in each entry"))?;
-    Ok(Rung::new(body.text("name")?, height, bitrate))
+pub(crate) fn deployment(
+    app: String,
+    Files {
+        mut files,
+        encoding,
+    }: Files,
+) -> Result<Request, Error> {
+    if !matches!(encoding, Some(Choice(Encoding::Latin1))) {
+        for text in files.0.values_mut() {
+            *text = text.bytes().map(char::from).collect();
+        }
+    }
+    let files = serde_json::to_string(&files).map_err(|why| Error::Invalid(why.to_string()))?;
+    Ok(Request::Deploy {
+        app,
+        files: Some(files),
+    })
 }
 
-fn required_stream(query: &mut Query<'_>) -> Result<StreamKey, Error> {
-    stream(
-        &query
-            .text("stream")?
-            .ok_or_else(|| invalid("stream is missing"))?,
-    )
+impl StreamPath {
+    pub(crate) fn key(&self) -> Result<StreamKey, Error> {
+        let key = StreamKey::at_path(VhostName::default_vhost(), &self.0);
+        key.map_err(|why| Error::NotFound(format!("there is no such stream: {why}")))
+    }
+}
+
+impl StreamQuery {
+    pub(crate) fn key(&self) -> Result<StreamKey, Error> {
+        stream(&self.stream.0)
+    }
+}
+
+pub(crate) fn optional_stream(path: Option<Text>) -> Result<Option<StreamKey>, Error> {
+    path.map(|it| stream(&it.0)).transpose()
 }
 
 fn stream(path: &str) -> Result<StreamKey, Error> {
@@ -545,9 +257,7 @@ fn invalid(why: &str) -> Error {
     Error::Invalid(why.to_owned())
 }
 
-fn no_route(path: &str) -> Error {
-    let path: String = path.chars().take(100).collect();
-    Error::NotFound(format!(
-        "there is no route /{path}; /api/v1/openapi.json lists all"
-    ))
+/// An absent text is empty in the Raft log.
+fn text(text: Option<Text>) -> String {
+    text.unwrap_or_default().0
 }

@@ -98,6 +98,35 @@ pub struct Paging {
 )]
 pub struct Base64(pub Vec<u8>);
 
+/// The file of a recording segment.
+#[derive(Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "String", inline))]
+#[cfg_attr(test, schemars(extend("format" = "binary", "mediaType" = "video/x-flv")))]
+pub struct SegmentFile;
+
+/// Server-sent events.
+#[derive(Debug)]
+#[cfg_attr(test, derive(schemars::JsonSchema), schemars(with = "String", inline))]
+#[cfg_attr(test, schemars(extend("mediaType" = "text/event-stream")))]
+pub struct EventStream;
+
+impl ErrorCode {
+    /// The HTTP status of an error with this code.
+    #[must_use]
+    pub const fn status(self) -> u16 {
+        match self {
+            Self::Invalid => 400,
+            Self::Unauthorized => 401,
+            Self::Forbidden => 403,
+            Self::NotFound => 404,
+            Self::MethodNotAllowed => 405,
+            Self::Refused => 409,
+            Self::TooManyRequests => 429,
+            Self::Unavailable => 503,
+        }
+    }
+}
+
 impl ErrorBody {
     #[must_use]
     pub fn new(code: ErrorCode, message: String) -> Self {

@@ -37,6 +37,7 @@ pub struct Settings {
 /// A setting that is absent stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("example" = {"private": true})))]
 #[serde(default)]
 pub struct Changes {
     /// One line of at most 200 characters.

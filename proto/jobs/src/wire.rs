@@ -263,24 +263,6 @@ impl State {
     }
 }
 
-impl Status {
-    /// As the API and the status of an edge show it.
-    #[must_use]
-    pub fn show(&self) -> serde_json::Value {
-        serde_json::json!({
-            "stream": self.id.stream,
-            "state": self.state.name(),
-            "since": self.since,
-            "failures": self.failures,
-            "bytes": self.bytes,
-            "skips": self.skips,
-            "lag_ms": self.lag_ms,
-            "error": self.error,
-            "srt": self.srt,
-        })
-    }
-}
-
 impl Failure {
     /// Long messages are cut, since another server has written a part of them.
     #[must_use]

@@ -3,7 +3,6 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 
 use crate::code::Severity;
 
@@ -91,21 +90,5 @@ impl fmt::Display for Subject {
             Some(stream) => write!(f, " of {stream}"),
             None => Ok(()),
         }
-    }
-}
-
-impl Problem {
-    /// The problem as the API and events show it.
-    #[must_use]
-    pub fn show(&self) -> Value {
-        json!({
-            "code": self.code,
-            "severity": self.severity,
-            "subject": self.subject,
-            "since": self.since,
-            "cause": self.cause,
-            "remedy": self.remedy,
-            "node": self.node,
-        })
     }
 }

@@ -39,6 +39,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     // Processes. `node` has what they share, and no protocol.
     ("node", &["budget", "model", "problems"]),
+    ("node-admin", &["api", "model", "node"]),
     ("node-lease", &["ledger", "model", "node"]),
     ("node-allocator", &["node"]),
     ("script", &["amf"]),
@@ -68,18 +69,18 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "group", "model", "node", "proxy", "rtmfp", "rtmp", "rtmpe", "session", "srt", "webrtc",
     ]),
     ("edge-ingest", &[
-        "edge-access", "edge-cluster", "edge-config", "edge-observe", "edge-runtime", "edge-transport",
-        "fabric", "flv", "jobs", "model", "node", "problems", "relay", "segment",
+        "api", "edge-access", "edge-cluster", "edge-config", "edge-observe", "edge-runtime",
+        "edge-transport", "fabric", "flv", "jobs", "model", "node", "problems", "relay", "segment",
     ]),
     ("edge-egress", &[
-        "access", "edge-access", "edge-cluster", "edge-config", "edge-observe", "edge-runtime",
+        "access", "api", "edge-access", "edge-cluster", "edge-config", "edge-observe", "edge-runtime",
         "edge-transport", "flv", "media", "model", "node", "recording", "relay", "rtmp", "segment",
         "session",
     ]),
     ("edge-http", &[
         "access", "amf", "api", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress",
         "edge-observe", "edge-runtime", "edge-transport", "fabric", "flv", "jobs", "media", "model", "node",
-        "recording", "segment", "webrtc",
+        "node-admin", "recording", "segment", "webrtc",
     ]),
     ("edge-session", &[
         "access", "amf", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
@@ -88,7 +89,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "srt", "webrtc",
     ]),
     ("edge-jobs", &[
-        "client", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-ingest",
+        "api", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-ingest",
         "edge-observe", "edge-runtime", "edge-transport", "fabric", "flv", "group", "jobs", "ledger",
         "media", "model", "node", "node-lease", "problems", "relay", "remux", "rtmp", "segment", "session",
         "srt",
@@ -96,8 +97,8 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("edge", &[
         "access", "api", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
         "edge-ingest", "edge-jobs", "edge-observe", "edge-runtime", "edge-session", "edge-transport",
-        "fabric", "jobs", "ledger", "model", "node", "node-allocator", "problems", "relay", "rtmfp",
-        "session", "srt",
+        "fabric", "jobs", "ledger", "model", "node", "node-admin", "node-allocator", "problems", "relay",
+        "rtmfp", "session", "srt",
     ]),
     // The origin.
     ("origin-config", &["access", "fabric", "hub", "ledger", "media", "model", "node", "script"]),
@@ -119,12 +120,13 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "rtmp", "script", "session",
     ]),
     ("origin-operators", &[
-        "access", "api", "audience", "fabric", "hub", "jobs", "ledger", "model", "node", "origin-apps",
-        "origin-raft", "origin-recorder", "origin-service", "problems", "recording",
+        "access", "api", "audience", "fabric", "hub", "jobs", "ledger", "model", "node", "node-admin",
+        "origin-apps", "origin-raft", "origin-recorder", "origin-service", "problems", "recording",
     ]),
     ("origin", &[
-        "fabric", "flv", "hub", "member", "model", "node", "node-allocator", "origin-apps", "origin-config",
-        "origin-operators", "origin-raft", "origin-recorder", "origin-service", "problems", "script",
+        "api", "fabric", "flv", "hub", "member", "model", "node", "node-admin", "node-allocator",
+        "origin-apps", "origin-config", "origin-operators", "origin-raft", "origin-recorder",
+        "origin-service", "problems", "script",
     ]),
     // The program.
     ("cli-exit", &["client", "model", "node"]),
@@ -134,7 +136,8 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     ("cli", &[
         "amf", "api", "archive", "cli-bench", "cli-exit", "client", "edge", "fabric", "flv", "model",
-        "node", "node-allocator", "origin", "problems", "recording", "rtmp", "segment", "session",
+        "node", "node-admin", "node-allocator", "origin", "problems", "recording", "rtmp", "segment",
+        "session",
     ]),
     // Tests.
     ("netlab", &[]),

@@ -363,7 +363,7 @@ fn large_bodies_pass_an_edge_up_to_their_limits() {
     for (method, target, bytes, why) in [
         ("PUT", segment, 48 << 20, "not the file of the segment"),
         ("PUT", segment, (48 << 20) + 1, "a body has at most"),
-        ("POST", "/apps/chat/deploy", 8 << 20, "files: expected"),
+        ("POST", "/apps/chat/deploy", 8 << 20, "files is missing"),
         (
             "POST",
             "/apps/chat/deploy",

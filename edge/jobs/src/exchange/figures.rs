@@ -2,9 +2,9 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use api::response;
 use client::StreamInfo;
 use node::metrics::{Metrics, catch_up, level};
-use serde_json::{Value, json};
 
 use super::Exchanges;
 use edge_config::{Direction, Exchange};
@@ -73,17 +73,17 @@ impl Figures {
         }
     }
 
-    fn describe(&self) -> Value {
-        json!({
-            "stream": self.stream,
-            "direction": self.direction.name(),
-            "name": self.name,
-            "active": self.is_active.load(Ordering::Relaxed),
-            "neighbours": self.neighbors.load(Ordering::Relaxed),
-            "members": self.members.load(Ordering::Relaxed),
-            "sent": self.sent.load(Ordering::Relaxed),
-            "received": self.received.load(Ordering::Relaxed),
-        })
+    fn describe(&self) -> response::Exchange {
+        response::Exchange {
+            stream: self.stream.clone(),
+            direction: self.direction.name(),
+            name: self.name.clone(),
+            active: self.is_active.load(Ordering::Relaxed),
+            neighbours: self.neighbors.load(Ordering::Relaxed),
+            members: self.members.load(Ordering::Relaxed),
+            sent: self.sent.load(Ordering::Relaxed),
+            received: self.received.load(Ordering::Relaxed),
+        }
     }
 }
 
@@ -93,7 +93,7 @@ impl Exchanges {
     }
 
     /// For `selvage status`.
-    pub fn describe(&self) -> Vec<Value> {
+    pub fn describe(&self) -> Vec<response::Exchange> {
         self.all().map(Figures::describe).collect()
     }
 
@@ -162,8 +162,8 @@ mod tests {
         figures.add(&sent(100, 10), &sent(150, 10));
         figures.add(&sent(150, 10), &sent(5, 0));
         let shown = figures.describe();
-        assert_eq!(shown["sent"], 165);
-        assert_eq!(shown["stream"], "live/film");
-        assert!(!shown.to_string().contains(spec.canonical()));
+        assert_eq!(shown.sent, 165);
+        assert_eq!(shown.stream, "live/film");
+        assert!(!format!("{shown:?}").contains(spec.canonical()));
     }
 }

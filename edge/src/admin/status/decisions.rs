@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::Network;
-use api::Error;
+use api::response::{ErrorBody, Kicked};
+use api::routes::Kick;
+use api::{ApiReply, Error, ErrorCode, Route as _};
 use fabric::v1::access_change::Change;
 use fabric::v1::{AccessBan, AccessChange};
-use node::admin::ApiReply;
-use serde_json::json;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{info, warn};
 
@@ -79,7 +79,9 @@ impl Status {
         };
         let closed = closed.len();
         match told {
-            Ok(()) => Ok(ApiReply::new(200, &json!({ "closed": closed }))),
+            Ok(()) => Ok(Kick::reply(Kicked {
+                closed: Some(closed),
+            })),
             Err(Error::Unavailable(why)) if why.starts_with(api::live::STORED) => {
                 Err(Error::Unavailable(why))
             }
@@ -94,11 +96,12 @@ impl Status {
                 let message = format!(
                     "disconnected {closed} {clients}, but the other edges do not know: {why}"
                 );
-                let error = json!({"code": "unavailable", "message": message});
-                Ok(ApiReply::new(
-                    503,
-                    &json!({"error": error, "closed": closed, "why": why}),
-                ))
+                let body = ErrorBody {
+                    closed: Some(closed),
+                    why: Some(why),
+                    ..ErrorBody::new(ErrorCode::Unavailable, message)
+                };
+                Ok(ApiReply::new(503, &body))
             }
         }
     }

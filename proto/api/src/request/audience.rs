@@ -1,40 +1,42 @@
 //! The requests below `/audience`, and `/history`.
 
-use ::audience::limits::HISTORY_SECONDS;
-
-use super::fields::Query;
-use super::{invalid, required_stream, stream};
-use crate::Error;
+use super::{invalid, optional_stream};
 use crate::audience::AudienceRequest;
+use crate::input::{
+    BroadcastId, BroadcastsQuery, Choice, Format, FormatQuery, HISTORY_DEFAULT, HistoryQuery,
+    PageQuery, StreamQuery,
+};
+use crate::{Error, Request};
 
-/// `id` is the rest of the path.
-pub(super) fn parse(id: Option<&str>, query: &mut Query<'_>) -> Result<AudienceRequest, Error> {
-    let is_csv = match query.text("format")?.as_deref() {
-        None | Some("json") => false,
-        Some("csv") => true,
-        Some(_) => return Err(invalid("format: expected json or csv")),
+pub(crate) fn list(
+    (filter, format, page): (BroadcastsQuery, FormatQuery, PageQuery),
+) -> Result<Request, Error> {
+    let page = match (is_csv(&format), &page.after, page.limit) {
+        (false, ..) => Some(page.into()),
+        (true, None, None) => None,
+        (true, Some(_), _) => return Err(invalid("\"after\" is unknown here")),
+        (true, _, Some(_)) => return Err(invalid("\"limit\" is unknown here")),
     };
-    let Some(id) = id else {
-        return Ok(AudienceRequest::List {
-            stream: query.text("stream")?.as_deref().map(stream).transpose()?,
-            page: (!is_csv).then(|| query.page()).transpose()?,
-        });
-    };
-    let id = (id != "latest").then(|| id.parse()).transpose();
-    Ok(AudienceRequest::Broadcast {
-        id: id.map_err(|_| invalid("expected latest, or an ID as /audience lists it"))?,
-        stream: required_stream(query)?,
-        is_csv,
-    })
+    let stream = optional_stream(filter.stream)?;
+    Ok(Request::Audience(AudienceRequest::List { stream, page }))
 }
 
-pub(super) fn history(query: &mut Query<'_>) -> Result<AudienceRequest, Error> {
-    let seconds = query.text("seconds")?;
-    let seconds = seconds.map_or(Some(3_600), |it| it.parse().ok());
-    let seconds = seconds.filter(|it| (1..=HISTORY_SECONDS).contains(it));
-    seconds.map(AudienceRequest::History).ok_or_else(|| {
-        Error::Invalid(format!(
-            "seconds: expected a number from 1 to {HISTORY_SECONDS}"
-        ))
-    })
+pub(crate) fn broadcast(
+    id: BroadcastId,
+    (stream, format): &(StreamQuery, FormatQuery),
+) -> Result<Request, Error> {
+    Ok(Request::Audience(AudienceRequest::Broadcast {
+        stream: stream.key()?,
+        id: id.0,
+        is_csv: is_csv(format),
+    }))
+}
+
+pub(crate) fn history(query: &HistoryQuery) -> Request {
+    let seconds = query.seconds.map_or(HISTORY_DEFAULT, |it| it.0);
+    Request::Audience(AudienceRequest::History(seconds))
+}
+
+const fn is_csv(query: &FormatQuery) -> bool {
+    matches!(query.format, Some(Choice(Format::Csv)))
 }

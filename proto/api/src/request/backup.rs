@@ -1,10 +1,12 @@
 //! The requests below `/backup`.
 
-use model::{StreamKey, url};
+use model::StreamKey;
 
-use super::fields::Query;
-use super::{invalid, required_stream};
-use crate::{Error, Page};
+use crate::input::{
+    BACKUP_PAGE_MAX, FileQuery, OriginQuery, PageQuery, StateQuery, StoredSegmentsQuery,
+    StreamQuery,
+};
+use crate::{Error, Page, Request};
 
 /// A request of `selvage backup`. Each needs the admin token.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -50,73 +52,6 @@ pub enum Backup {
 }
 
 impl Backup {
-    /// The most items in a page. Each page lists all of them again, so pages are long.
-    pub const PAGE_MAX: usize = 20_000;
-
-    /// The methods of `/backup/REST`.
-    pub(super) fn methods(rest: &str) -> Option<&'static str> {
-        match rest {
-            "state" => Some("GET, POST"),
-            "streams" | "segments" | "files" | "file" => Some("GET"),
-            _ => None,
-        }
-    }
-
-    /// `method` is one of [`Self::methods`].
-    pub(super) fn parse(method: &str, rest: &str, query: &mut Query<'_>) -> Result<Self, Error> {
-        Ok(match rest {
-            "state" if method == "POST" => Self::Begin,
-            "state" => Self::State {
-                origin: required(query, "origin")?,
-                id: required(query, "id")?,
-                part: part(query)?,
-            },
-            "streams" => Self::Streams(query.page_of(Self::PAGE_MAX)?),
-            "segments" => Self::Segments {
-                stream: required_stream(query)?,
-                open: query.flag("open")?,
-                page: query.page_of(Self::PAGE_MAX)?,
-            },
-            "files" => Self::Files {
-                origin: required(query, "origin")?,
-                page: query.page_of(Self::PAGE_MAX)?,
-            },
-            _ => Self::File {
-                origin: required(query, "origin")?,
-                path: required(query, "path")?,
-                part: part(query)?,
-            },
-        })
-    }
-
-    /// The path and the query, without `/api/v1`.
-    #[must_use]
-    pub fn target(&self) -> String {
-        let paged =
-            |page: &Page| format!("limit={}&after={}", page.limit, url::encode(&page.after));
-        match self {
-            Self::Begin => "/backup/state".to_owned(),
-            Self::State { origin, id, part } => {
-                let (origin, id) = (url::encode(origin), url::encode(id));
-                format!("/backup/state?origin={origin}&id={id}&part={part}")
-            }
-            Self::Streams(page) => format!("/backup/streams?{}", paged(page)),
-            Self::Segments { stream, open, page } => {
-                let (stream, page) = (stream.path(), paged(page));
-                let stream = url::encode(&stream);
-                format!("/backup/segments?stream={stream}&open={open}&{page}")
-            }
-            Self::Files { origin, page } => {
-                let origin = url::encode(origin);
-                format!("/backup/files?origin={origin}&{}", paged(page))
-            }
-            Self::File { origin, path, part } => {
-                let (origin, path) = (url::encode(origin), url::encode(path));
-                format!("/backup/file?origin={origin}&path={path}&part={part}")
-            }
-        }
-    }
-
     /// The origin that must answer, unless any can.
     #[must_use]
     pub fn origin(&self) -> Option<&str> {
@@ -129,45 +64,35 @@ impl Backup {
     }
 }
 
-fn required(query: &mut Query<'_>, name: &'static str) -> Result<String, Error> {
-    let text = query.text(name)?.filter(|text| !text.is_empty());
-    text.ok_or_else(|| Error::Invalid(format!("{name} is missing")))
+pub(crate) fn state(query: StateQuery) -> Request {
+    Request::Backup(Backup::State {
+        origin: query.origin.0,
+        id: query.id.0,
+        part: query.part.into(),
+    })
 }
 
-fn part(query: &mut Query<'_>) -> Result<u64, Error> {
-    let part = required(query, "part")?.parse::<u32>().map(u64::from);
-    part.map_err(|_| invalid("part: expected a number from 0"))
+pub(crate) fn segments(
+    (stream, query, page): (StreamQuery, StoredSegmentsQuery, PageQuery<BACKUP_PAGE_MAX>),
+) -> Result<Request, Error> {
+    Ok(Request::Backup(Backup::Segments {
+        stream: stream.key()?,
+        open: query.open,
+        page: page.into(),
+    }))
 }
 
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-    use proptest::test_runner::{Config, RngSeed};
+pub(crate) fn files((query, page): (OriginQuery, PageQuery<BACKUP_PAGE_MAX>)) -> Request {
+    Request::Backup(Backup::Files {
+        origin: query.origin.0,
+        page: page.into(),
+    })
+}
 
-    use super::*;
-    use crate::Request;
-
-    proptest! {
-        #![proptest_config(Config { rng_seed: RngSeed::Fixed(50), ..Config::default() })]
-
-        #[test]
-        fn a_target_is_read_back_and_needs_the_admin_token(text in "\\PC{1,12}", part: u32) {
-            let page = Page { after: text.clone(), limit: Backup::PAGE_MAX };
-            let stream = crate::request::stream("live/a+b &c").unwrap();
-            let (origin, part) = (|| text.clone(), u64::from(part));
-            for request in [
-                Backup::Begin,
-                Backup::State { origin: origin(), id: text.clone(), part },
-                Backup::Streams(page.clone()),
-                Backup::Segments { stream, open: true, page: page.clone() },
-                Backup::Files { origin: origin(), page },
-                Backup::File { origin: origin(), path: text.clone(), part },
-            ] {
-                let method = if request == Backup::Begin { "POST" } else { "GET" };
-                let parsed = Request::parse(method, &request.target(), b"").unwrap();
-                prop_assert!(parsed.check_export(false).is_err());
-                prop_assert_eq!(parsed, Request::Backup(request));
-            }
-        }
-    }
+pub(crate) fn file(query: FileQuery) -> Request {
+    Request::Backup(Backup::File {
+        origin: query.origin.0,
+        path: query.path.0,
+        part: query.part.into(),
+    })
 }

@@ -7,9 +7,9 @@ use model::{
     AppInstance, AppName, InstanceName, ObjectKey, ObjectName, SlotName, SlotValue, VhostName,
 };
 
-use super::fields::Body;
 use super::invalid;
 use crate::Error;
+use crate::input::StoredObject;
 
 /// Stores a persistent shared object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,16 +23,14 @@ pub struct Import {
 }
 
 impl Import {
-    pub(super) fn read(app: &str, body: &mut Body) -> Result<Self, Error> {
+    pub(crate) fn read(app: &str, body: StoredObject) -> Result<Self, Error> {
         let wrong = |field: &str, why| Error::Invalid(format!("{field}: {why}"));
-        let (instance, object) = (body.text("instance")?, body.text("object")?);
-        let instance = instance.map_or_else(
+        let instance = body.instance.map_or_else(
             || Ok(InstanceName::default_instance()),
-            |it| InstanceName::new(&it),
+            |it| InstanceName::new(&it.0),
         );
         let key = ObjectKey {
-            name: ObjectName::new(&object.unwrap_or_default())
-                .map_err(|why| wrong("object", why))?,
+            name: ObjectName::new(&body.object.0).map_err(|why| wrong("object", why))?,
             at: AppInstance {
                 instance: instance.map_err(|why| wrong("instance", why))?,
                 app: AppName::new(app).map_err(|why| wrong("application", why))?,
@@ -40,7 +38,7 @@ impl Import {
             },
         };
         let mut slots = BTreeMap::new();
-        for (name, text) in body.texts("slots")? {
+        for (name, text) in body.slots.0 {
             let slot = SlotName::new(&name).map_err(|why| wrong("slots", why))?;
             let why = || {
                 format!("slots: {name:?} is not one AMF0 value of at most {VALUE_BYTES_MAX} bytes")
@@ -56,7 +54,7 @@ impl Import {
                 "slots: an object has at most 4,096 slots and 1 MiB",
             ));
         }
-        let replace = body.option("replace")?;
+        let replace = body.replace;
         Ok(Self {
             key,
             slots,

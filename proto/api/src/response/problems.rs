@@ -111,6 +111,12 @@ pub struct Event {
     pub details: Map<String, Value>,
 }
 
+/// The data of the server-sent events `missed` and `unavailable`.
+#[derive(Debug, Serialize)]
+pub struct Notice {
+    pub message: String,
+}
+
 impl<'a> FromIterator<&'a ::problems::Problem> for Problems {
     fn from_iter<I: IntoIterator<Item = &'a ::problems::Problem>>(all: I) -> Self {
         Self(all.into_iter().map(Problem::from).collect())

@@ -8,9 +8,8 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
+use node::config::Secret;
 use tower::ServiceExt as _;
-
-use crate::config::Secret;
 
 /// The extension of a request of the console's player, which is no viewer in the audience.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +25,7 @@ pub(super) struct View {
 impl View {
     /// `None` if the system gives no random numbers.
     pub(super) fn new(viewers: Router) -> Option<Self> {
-        let secret = Secret::new(super::new_key().ok()?);
+        let secret = Secret::new(node::admin::new_key().ok()?);
         Some(Self { secret, viewers })
     }
 
@@ -36,7 +35,7 @@ impl View {
     }
 
     pub(super) fn routes(self) -> Router {
-        let answer = move |request: Request| crate::task::boxed(self.clone().answer(request));
+        let answer = move |request: Request| node::task::boxed(self.clone().answer(request));
         Router::new().nest_service("/view", get(answer))
     }
 
@@ -76,7 +75,7 @@ mod tests {
     #[tokio::test]
     async fn only_the_secret_leads_to_the_viewers_routes_and_never_as_a_local_client() {
         let echo = async |Path(path): Path<String>, uri: Uri, headers: HeaderMap| {
-            format!("{path} {uri} {}", crate::http::is_forwarded(&headers))
+            format!("{path} {uri} {}", node::http::is_forwarded(&headers))
         };
         let view = View::new(Router::new().route("/{*path}", any(echo))).unwrap();
         let (root, router) = (view.path(), view.routes());

@@ -100,8 +100,12 @@ async fn malformed_requests_do_not_reach_the_api() {
 
 #[tokio::test]
 async fn errors_are_text_with_the_released_statuses() {
-    for (status, response) in [(404, "404 no\n"), (409, "400 no\n"), (503, "504 no\n")] {
-        let reply = ApiReply::error(status, "code", "no");
+    for (code, response) in [
+        (ErrorCode::NotFound, "404 no\n"),
+        (ErrorCode::Refused, "400 no\n"),
+        (ErrorCode::Unavailable, "504 no\n"),
+    ] {
+        let reply = ApiReply::error(code, "no");
         assert_eq!(adapt("POST /kick/amy", reply).await.1, response);
     }
 }

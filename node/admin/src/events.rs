@@ -3,21 +3,22 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use api::input::{EventLogQuery, Number, OverviewQuery, PAGE_MAX};
+use api::response::Notice;
+use api::routes::{GetOverview, ListEvents};
+use api::{ApiReply, Route as _};
 use axum::body::Body;
 use axum::response::{IntoResponse as _, Response};
-use model::url;
-use serde_json::{Value, json};
+use serde_json::{Value, to_value};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::call::{Api, ApiCall, ApiReply};
+use super::Api;
+use super::http::respond;
 
 /// How often the cluster is asked.
 const EVERY: Duration = Duration::from_secs(1);
-
-/// Events that are asked for at a time.
-const BATCH: usize = 1_000;
 
 struct Follower {
     api: Api,
@@ -40,11 +41,11 @@ pub(super) async fn follow(
     };
     // Before the response begins, so that a client misses nothing that happens after it has the headers.
     let mut events = match follower.poll().await {
-        Err(refusal) if refusal.status == 400 => return refusal.into_response(),
+        Err(refusal) if refusal.status == 400 => return respond(refusal),
         events => events.unwrap_or_default(),
     };
     let (sender, receiver) = mpsc::channel::<Result<String, Infallible>>(1);
-    crate::task::spawn(async move {
+    node::task::spawn(async move {
         let (_slot, mut due) = (slot, Instant::now());
         loop {
             let (mut text, has_more) = events;
@@ -72,37 +73,38 @@ pub(super) async fn follow(
 impl Follower {
     /// The next events, and whether more are ready.
     async fn poll(&mut self) -> Result<(String, bool), ApiReply> {
-        let mut target = format!("/event-log?limit={BATCH}&resumes={}", self.resumes);
-        if let Some(cursor) = &self.cursor {
-            target += &format!("&after={}", url::encode(cursor));
-        }
-        let reply = (self.api)(ApiCall::get(&target)).await;
-        let Ok(mut answer) = reply.value() else {
+        let query = EventLogQuery {
+            after: self.cursor.clone(),
+            limit: Some(Number(PAGE_MAX)),
+            resumes: self.resumes,
+        };
+        let reply = (self.api)(ListEvents { query }.call()).await;
+        let Ok(log) = ListEvents::response(&reply) else {
             return Err(reply);
         };
         let mut text = String::new();
-        if answer["missed"] == true {
+        if log.missed {
             let message = "Some events are no longer kept. Read the current state from the API.";
-            text += &event("missed", &json!({ "message": message }), None);
+            text += &notice("missed", message.to_owned());
         }
-        let events = answer["events"].as_array_mut().map(std::mem::take);
-        let events = events.unwrap_or_default();
-        let has_more = events.len() == BATCH;
-        for mut data in events {
-            let cursor = data.as_object_mut().and_then(|it| it.remove("cursor"));
-            let kind = data["type"].as_str().unwrap_or("unknown");
-            text += &event(kind, &data, cursor.as_ref().and_then(Value::as_str));
+        let has_more = log.events.len() as u64 == PAGE_MAX;
+        for mut it in log.events {
+            let cursor = it.cursor.take();
+            text += &event(
+                &it.kind,
+                &to_value(&it).unwrap_or_default(),
+                cursor.as_deref(),
+            );
         }
-        (self.cursor, self.resumes) = (answer["next"].as_str().map(str::to_owned), false);
+        (self.cursor, self.resumes) = (Some(log.next), false);
         Ok((text, has_more))
     }
 
-    /// It has an ID, too, so that a client can resume although it has seen no other event.
+    /// The overview has an ID, too, so that a client can resume although it has seen no other event.
     async fn overview(&self) -> String {
-        match (self.api)(ApiCall::get("/overview?names=true"))
-            .await
-            .value()
-        {
+        // An origin shares the overview with names among all who ask. It stays JSON, to keep the fields of a later release.
+        let query = OverviewQuery { names: true };
+        match (self.api)(GetOverview { query }.call()).await.value() {
             Ok(mut overview) => {
                 overview.as_object_mut().map(|it| it.remove("names"));
                 event(
@@ -111,9 +113,17 @@ impl Follower {
                     self.cursor.as_deref().filter(|_| !self.resumes),
                 )
             }
-            Err(message) => event("unavailable", &json!({ "message": message }), None),
+            Err(message) => notice("unavailable", message),
         }
     }
+}
+
+fn notice(kind: &str, message: String) -> String {
+    event(
+        kind,
+        &to_value(Notice { message }).unwrap_or_default(),
+        None,
+    )
 }
 
 /// JSON has no line breaks, so it is one line of data. The ID comes last, because clients of 0.3.0 read the first two lines.

@@ -4,32 +4,24 @@ use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
+use api::response::Role;
+use api::{ApiReply, ErrorCode};
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
+use node::admin::{Tokens, is_long};
+use node::config::Secret;
+use node::http::{ClientAddr, Priority, has_local_host, is_forwarded, subscriber};
+use node::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::api::Role;
-use super::call::ApiReply;
-use crate::config::Secret;
-use crate::http::{ClientAddr, Priority, has_local_host, is_forwarded, subscriber};
-use crate::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
+use super::http::respond;
 
 /// The routes outside the API that readers may use.
 const LISTS: [&str; 5] = ["/status", "/keys", "/recordings", "/apps", "/apps/log"];
-
-/// Characters of a token that cannot be found by trying. A shorter one gets a warning.
-pub(super) const LONG_TOKEN: usize = 16;
-
-/// The tokens of the admin interface.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Tokens {
-    pub(super) admin: Option<Secret>,
-    pub(super) reader: Option<Secret>,
-}
 
 pub(super) struct Guard {
     tokens: Tokens,
@@ -109,39 +101,30 @@ impl Guard {
 
 impl Refusal {
     fn respond(self, is_json: bool) -> Response {
-        let (status, code, text, header) = match &self {
+        let (code, text, header) = match &self {
             Self::NoToken => {
                 let how = (header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
                 (
-                    StatusCode::UNAUTHORIZED,
-                    "unauthorized",
+                    ErrorCode::Unauthorized,
                     "the request has no valid token",
                     Some(how),
                 )
             }
-            Self::Forbidden(why) => (StatusCode::FORBIDDEN, "forbidden", why.as_str(), None),
+            Self::Forbidden(why) => (ErrorCode::Forbidden, why.as_str(), None),
             Self::Guessing => {
                 let retry = (header::RETRY_AFTER, ADMIN_GUESS_INTERVAL.as_secs().into());
                 let text = "too many wrong tokens from this address; try again in a second";
-                (
-                    StatusCode::TOO_MANY_REQUESTS,
-                    "too_many_requests",
-                    text,
-                    Some(retry),
-                )
+                (ErrorCode::TooManyRequests, text, Some(retry))
             }
         };
+        let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::FORBIDDEN);
         let mut response = match is_json {
-            true => ApiReply::error(status.as_u16(), code, text).into_response(),
+            true => respond(ApiReply::error(code, text)),
             false => (status, format!("{text}\n")).into_response(),
         };
         response.headers_mut().extend(header);
         response
     }
-}
-
-pub(super) fn is_long(token: &Secret) -> bool {
-    token.expose().chars().count() >= LONG_TOKEN
 }
 
 /// The name of the scheme has any letter case (RFC 9110, 11.1).

@@ -6,29 +6,34 @@ mod tests;
 
 use std::collections::BTreeMap;
 
+use api::input::{
+    self, DrainOptions, Files, FrameTrace, KickTarget, LogQuery, NewKey, NoFields, Number,
+    OwnSecret, PageQuery, PositionQuery, RecordSwitch, RecordingsQuery, Rotation, StreamPath, Text,
+    Verbs,
+};
+use api::response::{ErrorBody, IssuedKey};
+use api::routes::{self, FILES_MAX, SEGMENT_MAX};
+use api::{ApiCall, ApiReply, ErrorCode, Route};
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Path, Query, RawQuery, State};
 use axum::http::{StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use model::url::{self, encode};
-use model::{StreamKey, VhostName};
+use model::{StreamKey, VhostName, url};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-use super::api::{FILES_MAX, SEGMENT_MAX};
-use super::{Api, ApiCall, ApiReply, bodies};
+use super::Api;
+use super::http::respond;
 
 /// Bytes of a secret that an operator brings.
 const SECRET_MAX: usize = 1024;
 
-/// Listed recordings: about 10 MB of JSON.
-const LISTED_MAX: u64 = 100_000;
-
 /// A response of the API that is no success.
 struct Refused(ApiReply);
 
-type Answer = Result<ApiReply, Refused>;
+type Answer = Result<Response, Refused>;
 
 /// The status of an error outside `/api`, for that of the API.
 #[must_use]
@@ -42,7 +47,7 @@ pub const fn plain_status(status: u16) -> StatusCode {
 
 impl IntoResponse for Refused {
     fn into_response(self) -> Response {
-        let message = self.0.value().err().unwrap_or_default();
+        let message = self.0.success().err().unwrap_or_default();
         (plain_status(self.0.status), message + "\n").into_response()
     }
 }
@@ -80,46 +85,51 @@ pub(super) fn routes(api: Api) -> Router {
 }
 
 async fn status(State(api): State<Api>) -> Answer {
-    let mut status = value(&send(&api, "GET", "/node", "").await?);
+    let reply = send(&api, routes::GetNode {}.call()).await?;
+    let mut status = reply.value().unwrap_or_default();
     if let Some(fields) = status.as_object_mut() {
         fields.remove("version");
     }
-    respond(&status)
+    answer(&status)
 }
 
 async fn drain_progress(State(api): State<Api>) -> Answer {
-    send(&api, "GET", "/node/drain", "").await
+    pass(&api, routes::GetDrain {}.call()).await
 }
 
 async fn drain(State(api): State<Api>, uri: Uri) -> Result<impl IntoResponse, Refused> {
     let terminating = only_parameter(uri.query(), "terminating").is_some_and(|it| it == "true");
-    let body = json!({ "terminating": terminating });
-    send(&api, "POST", "/node/drain", body.to_string()).await?;
+    let body = DrainOptions { terminating };
+    send(&api, routes::Drain { body }.call()).await?;
     Ok((StatusCode::ACCEPTED, "draining\n"))
 }
 
 async fn trace(State(api): State<Api>, uri: Uri) -> Answer {
-    let stream = rest_of(&uri, "/trace/")?;
-    let body = json!({"stream": stream, "frames": number(&uri, "frames")?.unwrap_or(1)});
-    send(&api, "POST", "/node/traces", body.to_string()).await
+    let body = FrameTrace {
+        stream: Text(rest_of(&uri, "/trace/")?),
+        frames: Some(Number(number(&uri, "frames")?.unwrap_or(1).into())),
+    };
+    pass(&api, routes::TraceFrames { body }.call()).await
 }
 
 async fn kick(State(api): State<Api>, uri: Uri) -> Answer {
     let what = rest_of(&uri, "/kick/")?;
-    let body = bodies::kick(&what, number(&uri, "for")?.unwrap_or_default().into());
-    match send(&api, "POST", "/kicks", body.to_string()).await {
-        Ok(reply) => respond(&json!({"closed": value(&reply)["closed"], "everywhere": true})),
-        Err(refused) => match value(&refused.0) {
-            partly if partly["closed"].is_number() => respond(
-                &json!({"closed": partly["closed"], "everywhere": false, "why": partly["why"]}),
-            ),
-            _ => Err(refused),
+    let body = KickTarget::named(&what, number(&uri, "for")?.unwrap_or_default());
+    match ask(&api, routes::Kick { body }).await {
+        Ok(kicked) => answer(&json!({"closed": kicked.closed, "everywhere": true})),
+        Err(refused) => match refused.0.error_body() {
+            Some(ErrorBody {
+                closed: Some(closed),
+                why,
+                ..
+            }) => answer(&json!({"closed": closed, "everywhere": false, "why": why})),
+            Some(_) | None => Err(refused),
         },
     }
 }
 
 async fn list_keys(State(api): State<Api>) -> Answer {
-    respond(&value(&send(&api, "GET", "/keys", "").await?)["keys"])
+    answer(&json!(ask(&api, routes::ListKeys {}).await?.keys))
 }
 
 type Parameters = BTreeMap<String, String>;
@@ -135,15 +145,16 @@ async fn issue_key(
         .map(|it| it.parse::<u32>())
         .transpose();
     let at_once = at_once.map_err(|_| invalid("expected at_once=NUMBER"))?;
-    let body = json!({
-        "name": name,
-        "may": query.remove("may").as_deref().and_then(bodies::verbs),
-        "on": query.remove("on"),
-        "as": query.remove("as"),
-        "seconds": seconds(&mut query, "for")?,
-        "at_once": at_once.filter(|most| *most > 0),
-    });
-    change_key(&api, "/keys", body, &query, &secret).await
+    let body = NewKey {
+        name: Text(name),
+        may: query.remove("may").as_deref().and_then(Verbs::split),
+        on: Text::given(query.remove("on").as_deref()),
+        public: Text::given(query.remove("as").as_deref()),
+        seconds: seconds(&mut query, "for")?,
+        at_once: at_once.filter(|most| *most > 0).map(|it| Number(it.into())),
+        key: own_secret(&secret)?,
+    };
+    change_key(&api, routes::IssueKey { body }, &query).await
 }
 
 async fn rotate_key(
@@ -152,85 +163,71 @@ async fn rotate_key(
     Query(mut query): Query<Parameters>,
     secret: Bytes,
 ) -> Answer {
-    let body = json!({"grace": seconds(&mut query, "grace")?});
-    let target = format!("/keys/{}/rotate", encode(&name));
-    change_key(&api, &target, body, &query, &secret).await
+    let body = Rotation {
+        grace: seconds(&mut query, "grace")?,
+        key: own_secret(&secret)?,
+    };
+    change_key(&api, routes::RotateKey { name, body }, &query).await
 }
 
-/// `unused` has the parameters that `body` has not taken.
+fn own_secret(body: &[u8]) -> Result<Option<OwnSecret>, Refused> {
+    let secret = str::from_utf8(body).map_err(|_| invalid("the key is not UTF-8"))?;
+    let secret = secret.trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}');
+    Ok((!secret.is_empty()).then(|| OwnSecret(secret.to_owned().into())))
+}
+
+/// `unused` has the parameters that `route` has not taken.
 async fn change_key(
     api: &Api,
-    target: &str,
-    mut body: Value,
+    route: impl Route<Response = IssuedKey>,
     unused: &Parameters,
-    secret: &[u8],
 ) -> Answer {
     if let Some(unknown) = unused.keys().next() {
         return Err(invalid(&format!("unknown parameter: {unknown}")));
     }
-    let secret = str::from_utf8(secret).map_err(|_| invalid("the key is not UTF-8"))?;
-    body["key"] = secret
-        .trim_matches(|c: char| c.is_whitespace() || c == '\u{feff}')
-        .into();
-    let changed = send(api, "POST", target, bodies::given(body).to_string()).await?;
-    respond(&json!({"key": value(&changed)["key"]}))
+    answer(&json!({"key": ask(api, route).await?.key}))
 }
 
 async fn revoke_key(State(api): State<Api>, Path(name): Path<String>) -> Answer {
-    send(&api, "DELETE", &format!("/keys/{}", encode(&name)), "").await
+    pass(&api, routes::RevokeKey { name }.call()).await
 }
 
 async fn list_apps(State(api): State<Api>) -> Answer {
-    send(&api, "GET", "/apps", "").await
+    pass(&api, routes::ListApplications {}.call()).await
 }
 
 async fn app_log(State(api): State<Api>, uri: Uri) -> Answer {
-    let after = only_parameter(uri.query(), "after").unwrap_or_default();
-    send(
-        &api,
-        "GET",
-        &format!("/apps/log?after={}", encode(&after)),
-        "",
-    )
-    .await
+    let after = only_parameter(uri.query(), "after");
+    let query = LogQuery { after };
+    pass(&api, routes::GetLog { query }.call()).await
 }
 
-async fn reload_app(State(api): State<Api>, Path(app): Path<String>) -> Answer {
-    send(&api, "POST", &format!("/apps/{}/reload", encode(&app)), "").await
+async fn reload_app(State(api): State<Api>, Path(name): Path<String>) -> Answer {
+    pass(&api, routes::ReloadApplication { name }.call()).await
 }
 
-async fn deploy_app(State(api): State<Api>, Path(app): Path<String>, files: String) -> Answer {
+async fn deploy_app(State(api): State<Api>, Path(name): Path<String>, files: String) -> Answer {
     if files.is_empty() {
         return Err(invalid("there are no files"));
     }
-    let body = bodies::deployment(&files).map_err(|why| invalid(&why.to_string()))?;
-    send(
-        &api,
-        "POST",
-        &format!("/apps/{}/deploy", encode(&app)),
-        body.to_string(),
-    )
-    .await
+    let body = Files::of_bytes(&files).map_err(|why| invalid(&why.to_string()))?;
+    pass(&api, routes::DeployApplication { name, body }.call()).await
 }
 
-async fn roll_back_app(State(api): State<Api>, Path(app): Path<String>) -> Answer {
-    send(
-        &api,
-        "POST",
-        &format!("/apps/{}/rollback", encode(&app)),
-        "",
-    )
-    .await
+async fn roll_back_app(State(api): State<Api>, Path(name): Path<String>) -> Answer {
+    let body = NoFields {};
+    pass(&api, routes::RollBackApplication { name, body }.call()).await
 }
 
 async fn list_recordings(State(api): State<Api>) -> Answer {
-    let target = format!("/recordings?limit={LISTED_MAX}&scan=true");
-    let page = value(&send(&api, "GET", &target, "").await?);
-    let mut list = json!({"recordings": page["recordings"]});
-    if let Some(total) = page["total"].as_u64().filter(|total| *total > LISTED_MAX) {
-        list["left_out"] = (total - LISTED_MAX).into();
-    }
-    respond(&list)
+    let query = (PageQuery::longest(None), RecordingsQuery { scan: true });
+    let page = ask(&api, routes::ListRecordings { query }).await?;
+    answer(
+        &match page.paging.total.saturating_sub(page.recordings.len()) {
+            0 => json!({"recordings": page.recordings}),
+            left_out => json!({"recordings": page.recordings, "left_out": left_out}),
+        },
+    )
 }
 
 /// The path names a segment or a stream. Only the API knows the names of segments.
@@ -239,13 +236,16 @@ async fn read_recording(State(api): State<Api>, Path(path): Path<String>) -> Ans
         .rsplit_once('/')
         .filter(|(_, name)| name.ends_with(".flv"))
     {
-        match export(&api, &bodies::segments(stream, Some(name))).await {
+        let (name, query) = (name.to_owned(), stream.into());
+        match pass(&api, export(routes::GetSegment { name, query })).await {
             Err(Refused(reply)) if reply.status == 400 => {}
             answer => return answer,
         }
     }
-    let list = value(&export(&api, &bodies::segments(stream(&path)?, None)).await?);
-    respond(&json!({"parts": list["segments"], "recording": list["recording"]}))
+    let query = stream(&path)?.into();
+    let reply = send(&api, export(routes::ListSegments { query })).await?;
+    let list = routes::ListSegments::response(&reply).map_err(malformed)?;
+    answer(&json!({"parts": list.segments, "recording": list.recording}))
 }
 
 async fn store_segment(State(api): State<Api>, Path(path): Path<String>, file: Bytes) -> Answer {
@@ -254,7 +254,11 @@ async fn store_segment(State(api): State<Api>, Path(path): Path<String>, file: B
         .rsplit_once('/')
         .filter(|(_, name)| !name.is_empty())
         .ok_or_else(expected)?;
-    match send(&api, "PUT", &bodies::segments(stream, Some(name)), file).await {
+    let (name, query) = (
+        name.to_owned(),
+        (stream.into(), PositionQuery { position: None }),
+    );
+    match pass(&api, routes::StoreSegment { name, query, file }.call()).await {
         Err(Refused(reply)) if reply.status == 400 => Err(expected()),
         answer => answer,
     }
@@ -267,52 +271,54 @@ async fn record(
 ) -> Answer {
     let record = only_parameter(query.as_deref(), "record").and_then(|it| it.parse::<bool>().ok());
     let record = record.ok_or_else(|| invalid("expected ?record=true or ?record=false"))?;
-    let target = format!("/recordings/{}", encode(stream(&path)?));
-    send(
-        &api,
-        "POST",
-        &target,
-        json!({ "record": record }).to_string(),
-    )
-    .await
+    let (stream, body) = (stream(&path)?.into(), RecordSwitch { record });
+    pass(&api, routes::Record { stream, body }.call()).await
 }
 
 async fn delete_recording(State(api): State<Api>, Path(path): Path<String>) -> Answer {
-    let target = format!("/recordings/{}", encode(stream(&path)?));
-    let deleted = send(&api, "DELETE", &target, "").await?;
-    respond(&json!({"pieces": value(&deleted)["segments"]}))
+    let stream = StreamPath::from(stream(&path)?);
+    let deleted = ask(&api, routes::DeleteRecording { stream }).await?;
+    answer(&json!({"pieces": deleted.segments}))
 }
 
-async fn send(api: &Api, method: &str, target: &str, body: impl Into<Bytes>) -> Answer {
-    successful(api(ApiCall::new(method, target, body)).await)
-}
-
-/// The guard admits only the admin token to the route that calls this.
-async fn export(api: &Api, target: &str) -> Answer {
-    let call = ApiCall {
-        may_export: true,
-        ..ApiCall::get(target)
-    };
-    successful(api(call).await)
-}
-
-fn successful(reply: ApiReply) -> Answer {
+async fn send(api: &Api, call: ApiCall) -> Result<ApiReply, Refused> {
+    let reply = api(call).await;
     match reply.status {
         200 => Ok(reply),
         _ => Err(Refused(reply)),
     }
 }
 
-fn value(reply: &ApiReply) -> Value {
-    serde_json::from_slice(&reply.body).unwrap_or_default()
+/// Responds with what the API responds.
+async fn pass(api: &Api, call: ApiCall) -> Answer {
+    send(api, call).await.map(respond)
 }
 
-fn respond(value: &Value) -> Answer {
-    Ok(ApiReply::new(200, value))
+async fn ask<R: Route<Response: DeserializeOwned>>(
+    api: &Api,
+    route: R,
+) -> Result<R::Response, Refused> {
+    R::response(&send(api, route.call()).await?).map_err(malformed)
+}
+
+/// The guard admits only the admin token to the route that calls this.
+fn export(route: impl Route) -> ApiCall {
+    ApiCall {
+        may_export: true,
+        ..route.call()
+    }
+}
+
+fn answer(value: &Value) -> Answer {
+    Ok(respond(ApiReply::ok(value)))
 }
 
 fn invalid(why: &str) -> Refused {
-    Refused(ApiReply::invalid(why))
+    Refused(ApiReply::error(ErrorCode::Invalid, why))
+}
+
+fn malformed(why: String) -> Refused {
+    Refused(api::Error::Unavailable(why).into())
 }
 
 /// These routes answer an invalid name with 400, and the API with 404.
@@ -347,7 +353,7 @@ fn only_parameter(query: Option<&str>, name: &str) -> Option<String> {
 fn seconds(query: &mut Parameters, name: &str) -> Result<Option<u32>, Refused> {
     let seconds = query
         .remove(name)
-        .map(|text| text.parse().map(bodies::duration));
+        .map(|text| text.parse().map(input::duration));
     seconds
         .transpose()
         .map_err(|_| invalid(&format!("expected {name}=SECONDS")))
