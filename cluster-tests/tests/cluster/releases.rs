@@ -1,5 +1,6 @@
 //! Programs and data folders of earlier releases work with this one. `origins::rolling` updates a running cluster.
 
+mod client;
 mod examples;
 mod served;
 mod versions;

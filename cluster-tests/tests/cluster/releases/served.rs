@@ -221,3 +221,41 @@ fn a_server_can_return_to_the_previous_release() {
     let server = Server::start(Launch::earlier(), server.stop());
     assert_eq!(so(&server, "increment --persistent", "likes"), "3\n");
 }
+
+#[test]
+fn commands_change_and_show_a_server_of_the_previous_release() {
+    let mut server = Server::start(Launch::earlier(), tempfile::tempdir().unwrap());
+    until("the first start is over", SOON, || {
+        server.process.stderr().contains("Stream key")
+    });
+    server.launch = Launch::default();
+    for change in [
+        "channel new choir --title Spring --private --keep 90d",
+        "channel set choir --keep default --low-latency",
+        "channel link new choir --label Parents --for 1h",
+        "channel qualities set choir --ladder low=360:800k",
+        "channel fallback set choir --duration 1m",
+        &format!("channel destination add choir rtmp://{PARTNER}/live/a --no-silence"),
+        &format!("pull add live/b rtmp://{PARTNER}/live/b --on-demand"),
+        "key new amy --may play,read --at-once 2",
+        "key rotate amy",
+        "record start live/c",
+        "backup backup.tar",
+        "status",
+        "doctor --json",
+    ] {
+        server.admin(change);
+    }
+    let lists = "channel list,channel show choir,channel link list choir,channel destination presets,key list,jobs,nodes,streams,\
+                 clients,record list,app list,audience";
+    for line in lists
+        .split(',')
+        .flat_map(|it| [it.to_owned(), format!("{it} --json")])
+    {
+        let [earlier, today] = [Launch::earlier(), Launch::default()].map(|launch| {
+            server.launch = launch;
+            server.admin(&line)
+        });
+        assert_eq!(today, earlier, "{line}");
+    }
+}
