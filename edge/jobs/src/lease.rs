@@ -1,11 +1,10 @@
-//! The lease of one job, as [`jobs::Runner`] sees it.
+//! The lease of one job.
 
 use std::future::pending;
 use std::time::Instant;
 
-use jobs::Standing;
-use jobs::limits::CONFIRMED_WITHIN;
-use ledger::lease::{self, TERM};
+use ledger::lease::{Standing, TERM};
+use model::Epoch;
 use node_lease::{Lease, Leases};
 
 /// See the [module](self).
@@ -23,39 +22,26 @@ impl JobLease {
 
     pub(super) fn standing(&self, now: Instant) -> Standing {
         match &self.leases {
-            Some(leases) => of_job(&leases.standing(&self.name)),
+            Some(leases) => leases.standing(&self.name),
             None => Standing::Held {
-                epoch: 1,
+                epoch: Epoch(1),
                 until: now + TERM,
             },
         }
     }
 
     /// Resolves when the standing is no longer `before`.
-    pub(super) async fn changed(&self, before: Standing) {
+    pub(super) async fn changed(&self, before: &Standing) {
         match &self.leases {
-            Some(leases) => leases.until(&self.name, |it| of_job(&it) != before).await,
+            Some(leases) => leases.until(&self.name, |it| it != *before).await,
             None => pending().await,
         }
     }
 
-    /// Has the Raft log confirm the lease. Returns false after [`CONFIRMED_WITHIN`].
-    pub(super) async fn confirm(&self) -> bool {
-        let Some(leases) = &self.leases else {
-            return true;
-        };
-        let confirmed = leases.until_confirmed(&self.name);
-        (tokio::time::timeout(CONFIRMED_WITHIN, confirmed).await).is_ok()
-    }
-}
-
-const fn of_job(standing: &lease::Standing) -> Standing {
-    match standing {
-        lease::Standing::Undecided => Standing::Absent,
-        lease::Standing::Occupied | lease::Standing::Taken { .. } => Standing::Taken,
-        lease::Standing::Held { epoch, until } => Standing::Held {
-            epoch: epoch.0,
-            until: *until,
-        },
+    /// Resolves when the Raft log has confirmed the lease.
+    pub(super) async fn confirmed(&self) {
+        if let Some(leases) = &self.leases {
+            leases.until_confirmed(&self.name).await;
+        }
     }
 }

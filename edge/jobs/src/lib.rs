@@ -1,7 +1,7 @@
 //! Work that one edge does for the whole cluster: pushes, pulls, renditions, and exchanges with RTMFP groups.
 //!
 //! The decisions are in the crate `jobs`. [`worker`] reports to the origins and starts a task for each job that it is
-//! offered; [`job`] runs its attempts, and opens connections only under its [`lease`].
+//! offered; [`job`] drives the [`jobs::Runner`] of that job.
 #![allow(
     missing_docs,
     reason = "only the other crates of the edge use these items"

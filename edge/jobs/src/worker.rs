@@ -23,7 +23,6 @@ use node::shutdown::Drain;
 use node_lease::Leases;
 use parking_lot::{Mutex, MutexGuard};
 use problems::Inspection;
-use problems::job::Watch;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::Instant;
@@ -62,7 +61,6 @@ pub struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
 struct Entry {
     job: Arc<Job>,
     task: JoinHandle<()>,
-    watch: Watch,
 }
 
 /// See the [module](self).
@@ -171,8 +169,8 @@ impl Running {
 
     /// Compares the progress of each job with the clock.
     pub fn inspect(&self, inspection: &mut Inspection) {
-        for Entry { job, watch, .. } in self.lock().values_mut() {
-            job.inspect(watch, inspection);
+        for entry in self.lock().values() {
+            entry.job.inspect(inspection);
         }
     }
 
@@ -458,19 +456,12 @@ impl Worker {
                 false => listed.clone(),
             };
             if let Some(entry) = running.get(&id) {
-                entry.job.update(offer, &hosts);
+                entry.job.update(&offer, &hosts);
             } else if let Some(job) =
                 Job::new(offer, rule, &hosts, self.context.clone()).map(Arc::new)
             {
                 let task = node::task::spawn(run(job.clone()));
-                running.insert(
-                    id,
-                    Entry {
-                        job,
-                        task,
-                        watch: Watch::default(),
-                    },
-                );
+                running.insert(id, Entry { job, task });
             }
         }
     }

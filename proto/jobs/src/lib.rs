@@ -4,7 +4,7 @@
 //! ```text
 //!  configuration ─┐                      ┌── Report ── every edge ── Catalog: ladders, pulls on demand
 //!                 ├─▶ Rule ─▶ Scheduler ◀┤
-//!  admin API ─────┘           (leader)   └── Plan ───▶ a worker ───▶ Runner: lease, attempts, back-off
+//!  admin API ─────┘           (leader)   └── Plan ───▶ a worker ───▶ Runner: lease, attempts, back-off, status
 //! ```
 //!
 //! A [`Rule`] and a stream make a job. The [`Scheduler`] of the leading origin offers each job to one worker. Its state is
@@ -25,6 +25,7 @@
 //! | [`memory`] | the prices of jobs and child processes |
 //! | [`pull`] | which URL a pull reads, when it reconnects, and what becomes of its audio |
 //! | [`push`] | the frames that a destination gets, with silence for missing audio |
+//! | [`runner`] | one job at one worker: when it holds its lease and runs an attempt, and what operators see of it |
 //! | [`via`] | loop detection |
 //! | [`wire`] | messages between edges and origins |
 //! | [`ladder`] | the variants of a stream |
@@ -50,7 +51,7 @@ pub mod pull;
 pub mod push;
 mod retries;
 mod rule;
-mod runner;
+pub mod runner;
 mod scheduler;
 pub mod srt;
 pub mod transcoder;
@@ -60,5 +61,5 @@ pub mod wire;
 pub use catalog::Catalog;
 pub use retries::{BUSY, Retries, is_busy};
 pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
-pub use runner::{Runner, Standing, Step};
+pub use runner::Runner;
 pub use scheduler::{Listed, Reason, Scheduler, Shortfall};

@@ -1,83 +1,181 @@
-//! When a worker works on a job. An attempt begins only under a confirmed lease, and after failures with back-off. It then
-//! goes on without the lease, until the worker learns of a successor.
+//! One job at one worker: when it holds its lease, when it runs an attempt, and what operators see of it.
+//!
+//! An attempt begins only under a confirmed lease, and after a failure only when the back-off is over. A running attempt needs
+//! no lease: it continues until the worker learns of a successor.
+//!
+//! To drive a [`Runner`]:
+//!
+//! 1. Carry out each [`Runner::poll_action`] until there is none. Pass the lease's present standing to every call.
+//! 2. While [`Runner::awaits_confirmation`], ask the Raft log to confirm the lease.
+//! 3. Go back to 1 after an offer, a successor, a restart, the end of an attempt, a change of the lease's standing, and at
+//!    [`Runner::deadline`].
+//!
+//! The attempt reports its progress with [`Runner::handle_state`] and the methods beside it. Drain [`Runner::poll_event`] after
+//! every call that takes `&mut self`.
 
+mod inspection;
+mod progress;
+
+use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::limits::{BUSY_PAUSE, GRANTED_WITHIN};
-use crate::wire::Role;
-use crate::{Kind, Retries};
+use ledger::lease::Standing;
 
-/// Decides for one job at one worker. Call [`Self::poll`] whenever the lease or the role changes, an attempt ends, a
-/// successor is reported, or the time of the last step has come.
+pub use self::progress::Event;
+use self::progress::Progress;
+use crate::endpoint::Host;
+use crate::limits::{BUSY_PAUSE, CONFIRMED_WITHIN, GRANTED_WITHIN, TRIAL_PAUSE};
+use crate::retries::{BUSY, Retries};
+use crate::rule::{Kind, Rule};
+use crate::via::Via;
+use crate::wire::{Failure, Offer, Role, State, Status};
+
+/// The longest pause between attempts.
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The longest pause while viewers, members of a group or an encoder wait for the job.
+const AWAITED_PAUSE_MAX: Duration = Duration::from_secs(4);
+
+/// See the [module](self).
 #[derive(Debug)]
 pub struct Runner {
+    kind: Kind,
+    /// The job waits for an SRT encoder.
+    listens: bool,
+    /// Viewers choose the names that the rule pulls.
+    is_pulled_by_name: bool,
+    terms: Terms,
     retries: Retries,
-    role: Role,
-    /// Another edge stands by, so this one does not keep its lease during a back-off.
-    has_standby: bool,
-    /// When it was first polled.
-    offered: Option<Instant>,
-    /// See [`Self::epoch`].
-    epoch: u64,
-    /// See [`Self::handle_successor`].
+    /// When the job was offered.
+    offered: Instant,
+    has_requested_lease: bool,
+    /// The newest epoch that an origin has reported for another worker since the last decision, or 0.
     successor: u64,
-    /// When the attempt began.
-    attempt: Option<Instant>,
-    /// When the next one may begin.
-    due: Option<Instant>,
+    is_restart_wanted: bool,
+    phase: Phase,
+    actions: VecDeque<Action>,
+    status: Status,
+    progress: Progress,
 }
 
-/// What the Raft log last said about the lease.
+/// What the newest offer says besides the role.
+#[derive(Debug)]
+struct Terms {
+    via: Via,
+    /// The worker's `jobs.hosts`.
+    hosts: Arc<[String]>,
+    /// The rule comes from the API, so `hosts` restricts it. Rules of the configuration may connect anywhere.
+    is_restricted: bool,
+    is_for_viewers: bool,
+    is_trial: bool,
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
-    /// Nothing yet. The lease may have been granted before, and be requested again.
-    Absent,
-    /// This worker has it.
-    Held {
-        /// The epoch of the grant.
-        epoch: u64,
-        /// Until then the lease is confirmed: no other worker can have it.
+enum Phase {
+    /// No attempt runs, and none is waited for.
+    Idle,
+    /// The next attempt begins when the lease is confirmed.
+    Confirming {
+        since: Instant,
+    },
+    Attempt {
+        since: Instant,
+    },
+    BackOff {
         until: Instant,
     },
-    /// Another worker has it.
-    Taken,
 }
 
-/// What the worker does now.
+/// The time of a call.
+#[derive(Clone, Copy, Debug)]
+pub struct Now {
+    /// The monotonic clock.
+    pub instant: Instant,
+    /// Seconds since 1970. The wall clock only labels the status.
+    pub wall_secs: u64,
+}
+
+/// What the driver does with the lease and the attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// It works on the attempt, and begins one if there is none.
-    Work,
-    /// It has no attempt, and asks the Raft log to grant or confirm the lease.
-    Confirm,
-    /// It has no attempt until then.
-    Rest(Instant),
-    /// It has a successor. It ends the attempt, gives the lease back, and requests it again while the job is offered.
-    Reacquire,
-    /// It has no attempt, and neither holds nor requests the lease, until then or until its role changes.
-    Yield(Option<Instant>),
+pub enum Action {
+    /// Request the lease, and keep it until [`Self::Release`].
+    Acquire,
+    /// Give the lease back.
+    Release,
+    /// Begin an attempt. Call [`Runner::handle_end`] if it ends by itself.
+    Begin {
+        /// The attempt may continue the work of another edge or of an earlier attempt, because it begins later than the offer.
+        resumes: bool,
+    },
+    /// Close the connections of the attempt, and end its processes.
+    Abort,
+}
+
+/// The failure of a job that needs a new connection and has waited for [`CONFIRMED_WITHIN`].
+#[must_use]
+pub fn unconfirmed_lease() -> Failure {
+    let why = "the job opens no connection, because this edge reaches no majority of the origins to confirm its lease";
+    Failure::new("lease", why)
+}
+
+/// The longest pause between the attempts of a rule's jobs.
+#[must_use]
+pub fn longest_pause(rule: &Rule) -> Duration {
+    match rule.about.on_demand || rule.about.kind == Kind::Exchange || listens(rule) {
+        true => AWAITED_PAUSE_MAX,
+        false => PAUSE_MAX,
+    }
+}
+
+fn listens(rule: &Rule) -> bool {
+    rule.endpoints.iter().any(|it| it.is_listener())
+}
+
+impl Terms {
+    fn of(offer: &Offer, hosts: Arc<[String]>) -> Self {
+        Self {
+            via: offer.via.clone(),
+            hosts,
+            is_restricted: offer.stored.is_some(),
+            is_for_viewers: offer.is_for_viewers,
+            is_trial: offer.is_trial,
+        }
+    }
 }
 
 impl Runner {
-    /// `longest` is the longest pause between attempts.
+    /// `hosts` is the worker's `jobs.hosts`, and `seed` varies the back-off.
     #[must_use]
-    pub const fn new(kind: Kind, longest: Duration, seed: u64) -> Self {
+    pub fn new(rule: &Rule, offer: Offer, hosts: Arc<[String]>, seed: u64, now: Now) -> Self {
         Self {
-            retries: Retries::new(longest, seed),
-            role: Role::Worker,
-            has_standby: matches!(kind, Kind::Exchange),
-            offered: None,
-            epoch: 0,
+            kind: rule.about.kind,
+            listens: listens(rule),
+            is_pulled_by_name: rule.about.is_pulled_by_name(),
+            terms: Terms::of(&offer, hosts),
+            retries: Retries::new(longest_pause(rule), seed),
+            offered: now.instant,
+            has_requested_lease: false,
             successor: 0,
-            attempt: None,
-            due: None,
+            is_restart_wanted: false,
+            phase: Phase::Idle,
+            actions: VecDeque::new(),
+            status: Status {
+                id: offer.id,
+                role: offer.role,
+                memo: offer.memo,
+                rungs: offer.rungs,
+                since: now.wall_secs,
+                ..Status::default()
+            },
+            progress: Progress::new(now.instant),
         }
     }
 
-    /// The epoch of this worker's last grant; 0 if it has had none, has given it back, or knows of a successor.
-    #[must_use]
-    pub const fn epoch(&self) -> u64 {
-        self.epoch
+    /// The job is offered again. Returns whether its role has changed, which is the only change that may cause an action.
+    pub fn handle_offer(&mut self, offer: &Offer, hosts: Arc<[String]>) -> bool {
+        self.terms = Terms::of(offer, hosts);
+        std::mem::replace(&mut self.status.role, offer.role) != offer.role
     }
 
     /// An origin says that another worker has the job in this epoch.
@@ -85,67 +183,173 @@ impl Runner {
         self.successor = self.successor.max(epoch);
     }
 
-    /// Sets the role from the newest offer.
-    pub const fn set_role(&mut self, role: Role) {
-        self.role = role;
-    }
-
-    /// Whether the attempt may continue the work of another edge, or of an earlier attempt: it has not begun as soon as
-    /// the job was offered.
-    #[must_use]
-    pub fn resumes(&self) -> bool {
-        let times = self.offered.zip(self.attempt);
-        times.is_some_and(|(offered, began)| began > offered + GRANTED_WITHIN)
-    }
-
-    /// The next step.
-    pub fn poll(&mut self, lease: Standing, now: Instant) -> Step {
-        self.offered.get_or_insert(now);
-        let successor = std::mem::take(&mut self.successor);
-        let pause = self.due.filter(|due| now < *due);
-        if self.role != Role::Worker || self.has_standby && pause.is_some() {
-            (self.epoch, self.attempt) = (0, None);
-            return Step::Yield(pause);
-        }
-        if let Standing::Held { epoch, .. } = lease {
-            self.epoch = epoch;
-        }
-        if self.epoch > 0 && (lease == Standing::Taken || successor > self.epoch) {
-            (self.epoch, self.attempt) = (0, None);
-            return Step::Reacquire;
-        }
-        if self.attempt.is_some() {
-            return Step::Work;
-        }
-        match (pause, lease) {
-            (Some(due), _) => Step::Rest(due),
-            (None, Standing::Held { until, .. }) if now < until => {
-                self.attempt = Some(now);
-                Step::Work
-            }
-            (None, Standing::Held { .. } | Standing::Absent | Standing::Taken) => Step::Confirm,
-        }
+    /// An operator ends the attempt or the back-off. The next attempt begins at once.
+    pub const fn restart(&mut self) {
+        self.is_restart_wanted = true;
     }
 
     /// The attempt has ended by itself.
-    pub fn handle_end(&mut self, has_failed: bool, now: Instant) {
-        let began = self.attempt.take().unwrap_or(now);
-        let lasted = now.saturating_duration_since(began);
-        self.due = Some(now + self.retries.pause(has_failed, lasted));
+    pub fn handle_end(&mut self, result: Result<(), Failure>, now: Now) {
+        let mut pause = match &result {
+            // The other publisher may leave at any moment, so the pause does not grow.
+            Err(failure) if failure.code == BUSY => BUSY_PAUSE,
+            Ok(()) | Err(_) => self.retries.pause(result.is_err(), self.lasted(now)),
+        };
+        if result.is_err() && self.terms.is_trial {
+            // The scheduler is about to withdraw the job, and its source must not be asked again meanwhile.
+            pause = pause.max(TRIAL_PAUSE);
+        }
+        let until = now.instant + pause;
+        self.phase = Phase::BackOff { until };
+        match result {
+            Ok(()) => self.handle_state(State::Idle, now),
+            Err(failure) => self.handle_failure(failure, now),
+        }
     }
 
-    /// The attempt has failed with [`BUSY`](crate::BUSY). The name may be free at any moment, so there is no back-off.
-    pub fn handle_busy(&mut self, now: Instant) {
-        (self.attempt, self.due) = (None, Some(now + BUSY_PAUSE));
+    /// The next action. `lease` is what the worker knows about the job's lease now.
+    pub fn poll_action(&mut self, lease: &Standing, now: Now) -> Option<Action> {
+        if self.actions.is_empty() {
+            self.decide(lease, now);
+        }
+        self.actions.pop_front()
     }
 
-    /// The next attempt begins no earlier than `until`.
-    pub fn postpone(&mut self, until: Instant) {
-        self.due = self.due.max(Some(until));
+    /// Whether the next attempt only waits for the Raft log to grant or confirm the lease.
+    #[must_use]
+    pub const fn awaits_confirmation(&self) -> bool {
+        matches!(self.phase, Phase::Confirming { .. })
     }
 
-    /// An operator has ended the attempt. The next one begins at once.
-    pub fn restart(&mut self, now: Instant) {
-        self.handle_end(false, now);
+    /// When [`Self::poll_action`] is due although nothing has happened.
+    #[must_use]
+    pub fn deadline(&self) -> Option<Instant> {
+        match self.phase {
+            Phase::Confirming { since } => Some(since + CONFIRMED_WITHIN),
+            Phase::BackOff { until } => Some(until),
+            Phase::Idle | Phase::Attempt { .. } => None,
+        }
+    }
+
+    /// Whether the job may connect to a host that a redirect or a playlist names.
+    #[must_use]
+    pub fn may_reach(&self, host: &Host) -> bool {
+        !self.is_restricted() || self.is_listed(host)
+    }
+
+    /// Whether a host is in `jobs.hosts`.
+    #[must_use]
+    pub fn is_listed(&self, host: &Host) -> bool {
+        host.is_in(&self.terms.hosts)
+    }
+
+    /// Whether `jobs.hosts` applies to the job.
+    #[must_use]
+    pub const fn is_restricted(&self) -> bool {
+        self.terms.is_restricted
+    }
+
+    /// See [`Offer::is_for_viewers`].
+    #[must_use]
+    pub const fn is_for_viewers(&self) -> bool {
+        self.terms.is_for_viewers
+    }
+
+    /// See [`Offer::via`].
+    #[must_use]
+    pub const fn via(&self) -> &Via {
+        &self.terms.via
+    }
+
+    fn decide(&mut self, lease: &Standing, now: Now) {
+        if std::mem::take(&mut self.is_restart_wanted) {
+            let until = now.instant + self.retries.pause(false, Duration::ZERO);
+            self.abort();
+            self.phase = Phase::BackOff { until };
+        }
+        if matches!(self.phase, Phase::BackOff { until } if until <= now.instant) {
+            self.phase = Phase::Idle;
+        }
+        // Another edge stands by for an exchange, and needs the lease during this edge's back-off.
+        let yields = self.kind == Kind::Exchange && matches!(self.phase, Phase::BackOff { .. });
+        if self.status.role != Role::Worker || yields {
+            self.give_up();
+            self.end_waiting(now);
+        } else if !std::mem::replace(&mut self.has_requested_lease, true) {
+            self.actions.push_back(Action::Acquire);
+        } else {
+            self.follow_lease(lease, now);
+        }
+    }
+
+    fn follow_lease(&mut self, lease: &Standing, now: Now) {
+        if let Standing::Held { epoch, .. } = lease {
+            self.set_epoch(epoch.0);
+        }
+        let (epoch, successor) = (self.status.epoch, std::mem::take(&mut self.successor));
+        let is_taken = matches!(lease, Standing::Occupied | Standing::Taken { .. });
+        if epoch > 0 && (is_taken || successor > epoch) {
+            if matches!(self.phase, Phase::Attempt { .. }) {
+                let why =
+                    "another worker has taken the job over while this edge was paused or cut off";
+                self.handle_failure(Failure::new("lease", why), now);
+            }
+            return self.give_up();
+        }
+        let is_confirmed = matches!(lease, Standing::Held { until, .. } if now.instant < *until);
+        match self.phase {
+            Phase::Attempt { .. } | Phase::BackOff { .. } => {}
+            Phase::Idle | Phase::Confirming { .. } if is_confirmed => {
+                self.phase = Phase::Attempt { since: now.instant };
+                let resumes = now.instant > self.offered + GRANTED_WITHIN;
+                self.actions.push_back(Action::Begin { resumes });
+            }
+            Phase::Idle => {
+                self.phase = Phase::Confirming { since: now.instant };
+                self.end_waiting(now);
+            }
+            Phase::Confirming { since } if now.instant >= since + CONFIRMED_WITHIN => {
+                self.phase = Phase::Confirming { since: now.instant };
+                // The operator of a failed job needs to know why its next attempt does not begin.
+                if self.status.state == State::Waiting && epoch > 0 {
+                    self.handle_fault(unconfirmed_lease());
+                }
+            }
+            Phase::Confirming { .. } => {}
+        }
+    }
+
+    /// The attempt ends first, because the next worker may connect as soon as the lease is free.
+    fn give_up(&mut self) {
+        self.abort();
+        if std::mem::take(&mut self.has_requested_lease) {
+            self.actions.push_back(Action::Release);
+        }
+        self.successor = 0;
+        self.set_epoch(0);
+    }
+
+    /// Ends the attempt, or the wait for one. A back-off continues.
+    fn abort(&mut self) {
+        match self.phase {
+            Phase::Attempt { .. } => self.actions.push_back(Action::Abort),
+            Phase::Idle | Phase::Confirming { .. } => {}
+            Phase::BackOff { .. } => return,
+        }
+        self.phase = Phase::Idle;
+    }
+
+    /// The scheduler passes over an edge whose exchange reports `Waiting`, so that state must end with the back-off.
+    fn end_waiting(&mut self, now: Now) {
+        if self.kind == Kind::Exchange && !matches!(self.phase, Phase::BackOff { .. }) {
+            self.handle_state(State::Idle, now);
+        }
+    }
+
+    fn lasted(&self, now: Now) -> Duration {
+        match self.phase {
+            Phase::Attempt { since } => now.instant.saturating_duration_since(since),
+            Phase::Idle | Phase::Confirming { .. } | Phase::BackOff { .. } => Duration::ZERO,
+        }
     }
 }

@@ -5,8 +5,14 @@
 //!
 //! A WebRTC viewer at the first node needs both conversions of a stream, and each worker has one transcode slot.
 //!
-//! Two rules hold at every tick: only the holder of a lease opens a connection, and a former holder that has learned of its
-//! successor has none. A job may run twice until then.
+//! Each job is a real [`Runner`], and its attempt is one connection. These rules hold at every tick:
+//!
+//! * Only the holder of a lease opens a connection, and it closes the connection before it gives the lease back.
+//! * A former holder that has learned of its successor has no connection. A job may run twice until then.
+//! * A worker closes no connection without a successor.
+//! * The source of a failed trial is not asked again during the trial's pause.
+
+mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -15,21 +21,24 @@ use std::time::{Duration, Instant};
 use jobs::conversion::Conversion;
 use jobs::limits::{REPORT_EVERY, REST_AFTER_ANSWER, TRIALS_PER_ADDRESS};
 use jobs::via::Via;
-use jobs::wire::{JobId, Plan, Report, Role, State, Status};
-use jobs::{About, Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
-use ledger::lease::{self, Fence, Holder, Observer};
+use jobs::wire::{JobId, Plan, Report, Role};
+use jobs::{Definition, Kind, Rule, Scheduler};
+use ledger::lease::{self, Holder, Observer};
 use ledger::{Command, Effect};
-use model::{Epoch, LogIndex, StreamKey, VhostName};
+use model::{LogIndex, StreamKey, VhostName};
 
+use self::worker::{Job, Outcome};
 use super::Durable;
 use super::log::{Fault, Log, ORIGINS};
 use crate::dice::Dice;
 
 const TICK: Duration = Duration::from_millis(100);
 
-/// Longer than a takeover and the longest back-off.
-const CALM: Duration = Duration::from_secs(12);
-const PAUSE_MAX: Duration = Duration::from_secs(4);
+/// Longer than a takeover. The jobs get this time after the last back-off.
+const CALM: Duration = Duration::from_secs(8);
+
+/// The calm is never shorter, because a back-off may begin just after the last fault.
+const CALM_MIN: Duration = Duration::from_secs(12);
 
 const STREAMS: [&str; 2] = ["live/a", "live/b"];
 
@@ -42,7 +51,7 @@ const EXCHANGERS: usize = 2;
 
 struct Node {
     /// The exchange, if it is configured here.
-    exchange: Option<About>,
+    exchange: Option<Rule>,
     holder: Holder,
     observer: Observer,
     /// The number and the sequence number of its newest request.
@@ -54,18 +63,6 @@ struct Node {
     reported: Duration,
     jobs: BTreeMap<JobId, Job>,
     scheduler: Scheduler,
-}
-
-struct Job {
-    lease: String,
-    is_requested: bool,
-    role: Role,
-    /// The epoch under which its open connection was last confirmed.
-    connection: Option<Epoch>,
-    /// The newest epoch of another worker that an origin has reported since the job was last polled.
-    successor: Epoch,
-    runner: Runner,
-    step: Step,
 }
 
 enum Message {
@@ -81,7 +78,7 @@ struct World {
     now: Duration,
     log: Log,
     nodes: Vec<Node>,
-    rules: BTreeMap<String, About>,
+    rules: BTreeMap<String, Rule>,
     published: BTreeSet<String>,
     /// The streams that viewers ask for at the first node, each with its viewer.
     demand: BTreeMap<String, Vec<IpAddr>>,
@@ -123,16 +120,15 @@ fn run_once(
     ];
     let rules = rules.map(|(kind, streams, url)| {
         let (streams, urls) = (streams.to_owned(), vec![url.into()]);
-        let about = Rule::new(Definition {
+        let rule = Rule::new(Definition {
             kind,
             on_demand: streams == "cams/*",
             streams,
             urls,
             ..Definition::default()
         })
-        .unwrap()
-        .about;
-        (about.name.clone(), about)
+        .unwrap();
+        (rule.about.name.clone(), rule)
     });
     let invented = (0..5 * TRIALS_PER_ADDRESS).map(|it| (format!("{INVENTED}{it}"), 1));
     let demand = invented
@@ -164,7 +160,7 @@ fn run_once(
 impl Node {
     fn new(number: usize, base: Instant, dice: &mut Dice) -> Self {
         let stream = StreamKey::at_path(VhostName::default_vhost(), STREAMS[0]).unwrap();
-        let exchange = Rule::exchange(&stream, "hall", "into-group", "a").about;
+        let exchange = Rule::exchange(&stream, "hall", "into-group", "a");
         Self {
             exchange: (number < EXCHANGERS).then_some(exchange),
             holder: Holder::new(dice.draw(), format!("edge-{number}")),
@@ -185,7 +181,7 @@ impl Node {
 
     /// The part of its report that concerns exchanges.
     fn report(&self) -> Report {
-        let exchanges = self.exchange.iter();
+        let exchanges = self.exchange.iter().map(|it| &it.about);
         let exchanges = exchanges.map(|it| (it.name.clone(), it.streams.as_str().to_owned()));
         Report {
             is_draining: self.is_draining,
@@ -194,83 +190,38 @@ impl Node {
         }
     }
 
-    fn follow(&mut self, mut plan: Plan, seed: u64, now: Instant) {
+    fn follow(&mut self, mut plan: Plan, rules: &BTreeMap<String, Rule>, seed: u64, now: Instant) {
         if plan.keeps_jobs {
             return;
         }
         plan.offers.retain(|_| !self.is_draining);
         let is_over = |id: &JobId, _: &mut Job| plan.offers.iter().all(|it| it.id != *id);
-        for (_, mut job) in self.jobs.extract_if(.., is_over) {
-            job.request(false, &mut self.holder, now);
+        for (_, job) in self.jobs.extract_if(.., is_over) {
+            job.end(&mut self.holder, now);
         }
-        for offer in &plan.offers {
-            let mut rules = plan.rules.iter().chain(&self.exchange);
-            let about = rules.find(|it| it.name == offer.id.rule).unwrap();
-            let job = self.jobs.entry(offer.id.clone()).or_insert_with(|| Job {
-                lease: about.lease(&offer.id.stream),
-                is_requested: false,
-                role: offer.role,
-                connection: None,
-                successor: Epoch(0),
-                runner: Runner::new(about.kind, PAUSE_MAX, seed),
-                step: Step::Confirm,
-            });
-            job.role = offer.role;
-            job.runner.set_role(offer.role);
+        for offer in plan.offers {
+            if let Some(job) = self.jobs.get_mut(&offer.id) {
+                job.handle_offer(&offer);
+                continue;
+            }
+            let conversion = Conversion::named(&offer.id.rule).map(Conversion::rule);
+            let mut known = rules.values().chain(&self.exchange).chain(&conversion);
+            let rule = known.find(|it| it.about.name == offer.id.rule).unwrap();
+            let id = offer.id.clone();
+            self.jobs.insert(id, Job::new(rule, offer, seed, now));
         }
     }
 
-    /// Returns the leases under which connections are opened.
-    fn poll_jobs(&mut self, now: Instant) -> Result<Vec<Fence>, String> {
-        let mut opened = Vec::new();
-        for job in self.jobs.values_mut() {
-            let standing = match self.holder.standing(&job.lease) {
-                lease::Standing::Undecided => Standing::Absent,
-                lease::Standing::Occupied | lease::Standing::Taken { .. } => Standing::Taken,
-                lease::Standing::Held { epoch, until } => {
-                    job.connection = job.connection.map(|_| epoch);
-                    let epoch = epoch.0;
-                    Standing::Held { epoch, until }
-                }
-            };
-            let successor = std::mem::take(&mut job.successor);
-            job.step = job.runner.poll(standing, now);
-            match (job.step, job.connection) {
-                (Step::Work, None) => {
-                    let (name, epoch) = (job.lease.clone(), Epoch(job.runner.epoch()));
-                    job.connection = Some(epoch);
-                    opened.push(Fence { name, epoch });
-                }
-                (Step::Work, Some(epoch)) if standing == Standing::Taken || successor > epoch => {
-                    return Err(format!("{} goes on beside a known successor", job.lease));
-                }
-                (Step::Work, Some(_)) => {}
-                (Step::Confirm | Step::Rest(_), Some(_)) => {
-                    return Err(format!("{} has stopped without a successor", job.lease));
-                }
-                (Step::Confirm, None) => self.holder.confirm(),
-                (Step::Rest(_) | Step::Reacquire | Step::Yield(_), _) => job.connection = None,
-            }
-            if job.step == Step::Reacquire {
-                job.request(false, &mut self.holder, now);
-            }
-            job.request(!matches!(job.step, Step::Yield(_)), &mut self.holder, now);
-        }
-        Ok(opened)
-    }
-}
-
-impl Job {
-    /// Requests the lease, or gives it back.
-    fn request(&mut self, is_wanted: bool, holder: &mut Holder, now: Instant) {
-        match (
-            std::mem::replace(&mut self.is_requested, is_wanted),
-            is_wanted,
-        ) {
-            (false, true) => holder.acquire(&self.lease, now),
-            (true, false) => holder.release(&self.lease, now),
-            (true, true) | (false, false) => {}
-        }
+    /// The rest of the longest back-off among the jobs for real streams.
+    fn back_off(&self, now: Duration) -> Duration {
+        let jobs = self
+            .jobs
+            .iter()
+            .filter(|it| !it.0.stream.starts_with(INVENTED));
+        let end = jobs.filter_map(|(_, job)| job.back_off_end()).max();
+        end.map_or(Duration::ZERO, |end| {
+            end.saturating_duration_since(self.clock(now))
+        })
     }
 }
 
@@ -284,7 +235,9 @@ impl World {
         self.published = STREAMS.map(str::to_owned).into();
         self.nodes[0].is_draining = false;
         let mut working = 0;
-        while self.now < trouble + CALM {
+        let back_offs = self.nodes.iter().map(|it| it.back_off(self.now));
+        let calm = (back_offs.max().unwrap() + CALM).max(CALM_MIN);
+        while self.now < trouble + calm {
             working = self.tick(false, counts)?;
         }
         let jobs = self.nodes.iter().flat_map(|it| &it.jobs);
@@ -294,7 +247,11 @@ impl World {
         if trials.len() > ORIGINS * TRIALS_PER_ADDRESS {
             return Err(format!("one address has {} trials", trials.len()));
         }
-        let count = |role| jobs.iter().filter(|(_, it)| it.role == role).count();
+        let count = |role| {
+            jobs.iter()
+                .filter(|(_, it)| it.status().role == role)
+                .count()
+        };
         let able = self.nodes[..EXCHANGERS].iter().filter(|it| !it.is_draining);
         // Two pushes of one rule, one of the other, the pull, the exchange, the conversions, and perhaps the real stream on demand.
         let wanted = 7 + usize::from(!self.demand.is_empty());
@@ -359,14 +316,13 @@ impl World {
                 Message::Superseded(to, successors) if self.log.faults[to].hears() => {
                     for (id, epoch) in successors {
                         if let Some(job) = self.nodes[to].jobs.get_mut(&id) {
-                            job.successor = job.successor.max(Epoch(epoch));
-                            job.runner.handle_successor(epoch);
+                            job.handle_successor(epoch);
                         }
                     }
                 }
                 Message::Plan(to, plan) if self.log.faults[to].hears() => {
                     let now = self.nodes[to].clock(now);
-                    self.nodes[to].follow(plan, self.dice.draw(), now);
+                    self.nodes[to].follow(plan, &self.rules, self.dice.draw(), now);
                 }
                 Message::Report(..)
                 | Message::Plan(..)
@@ -379,8 +335,8 @@ impl World {
                 self.step(node, is_troubled, counts)?;
             }
         }
-        let jobs = self.nodes.iter().flat_map(|it| it.jobs.values());
-        let working = jobs.filter(|it| it.connection.is_some() && !it.lease.contains(INVENTED));
+        let jobs = self.nodes.iter().flat_map(|it| &it.jobs);
+        let working = jobs.filter(|(id, it)| it.is_connected() && !id.stream.starts_with(INVENTED));
         Ok(working.count())
     }
 
@@ -401,13 +357,24 @@ impl World {
                 }
             }
         }
-        for job in node.jobs.values_mut().filter(|it| it.step == Step::Work) {
-            if is_troubled && self.dice.in_thousand(20) {
-                job.runner.handle_end(true, now);
-                job.connection = None;
+        for (id, job) in &mut node.jobs {
+            let is_invented = id.stream.starts_with(INVENTED);
+            if job.is_connected() {
+                // The source refuses some invented names, and never answers for the others.
+                let outcome = if is_troubled && self.dice.in_thousand(20)
+                    || is_invented && id.stream.ends_with(['0', '1', '2', '3', '4'])
+                {
+                    Outcome::Failure
+                } else if self.published.contains(&id.stream) || id.stream == REAL {
+                    Outcome::Media
+                } else {
+                    Outcome::Nothing
+                };
+                job.work(outcome, now);
             }
-        }
-        for fence in node.poll_jobs(now)? {
+            let Some(fence) = job.poll(&mut node.holder, now)? else {
+                continue;
+            };
             if !self.log.head.leases().admits(&fence) {
                 return Err(format!(
                     "node {number} connects without the lease {}",
@@ -431,24 +398,8 @@ impl World {
         }
         if self.now >= node.reported + REPORT_EVERY {
             node.reported = self.now;
-            let jobs = node.jobs.iter().map(|(id, job)| Status {
-                id: id.clone(),
-                epoch: job.runner.epoch(),
-                role: job.role,
-                // The source refuses some invented names, and never answers for the others.
-                failures: (job.runner.epoch() > 0
-                    && id.stream.starts_with(INVENTED)
-                    && id.stream.ends_with(['0', '1', '2', '3', '4']))
-                .into(),
-                state: if matches!(job.step, Step::Yield(Some(_))) {
-                    State::Waiting
-                } else if self.published.contains(&id.stream) || id.stream == REAL {
-                    State::Running
-                } else {
-                    State::Idle
-                },
-                ..Status::default()
-            });
+            let jobs = node.jobs.values().map(|it| it.status().clone());
+            let rules = self.rules.iter();
             let viewers = Some(self.demand.clone())
                 .filter(|_| number == 0)
                 .unwrap_or_default();
@@ -469,7 +420,9 @@ impl World {
                         stream: STREAMS[0].to_owned(),
                     })
                     .collect(),
-                rules: self.rules.clone(),
+                rules: rules
+                    .map(|(name, it)| (name.clone(), it.about.clone()))
+                    .collect(),
                 jobs: jobs.collect(),
                 ..node.report()
             };

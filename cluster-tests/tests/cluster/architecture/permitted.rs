@@ -27,8 +27,10 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
     ("relay", &["ledger", "media", "model", "segment"]),
-    ("jobs", &["access", "amf", "flv", "media", "model", "remux", "segment", "srt"]),
     ("problems", &["model"]),
+    ("jobs", &[
+        "access", "amf", "flv", "ledger", "media", "model", "problems", "remux", "segment", "srt",
+    ]),
     ("audience", &["ledger", "model"]),
     // The protocol between edges and origins, and the machines that speak it.
     ("messages", &["media", "model"]),

@@ -69,7 +69,7 @@ impl<'a> Standby<'a> {
             // A free lease comes at once, and the attempt would cancel a join that is under way.
             joins: Instant::now() + GRANTED_WITHIN,
             retries: Retries::new(
-                job.longest_pause(),
+                jobs::runner::longest_pause(&job.rule),
                 u64::from_be_bytes(client::random_bytes()),
             ),
             past: Past::default(),

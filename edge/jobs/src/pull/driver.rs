@@ -2,7 +2,6 @@
 
 use std::future::pending;
 use std::panic::AssertUnwindSafe;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -28,7 +27,7 @@ struct Driver<'a> {
     main: Option<Connection<'a>>,
     probe: Option<Connection<'a>>,
     /// The attempt's own permit covers only one connection.
-    probe_permit: Option<Permit>,
+    connection_permit: Option<Permit>,
     output: Option<Output>,
 }
 
@@ -60,7 +59,7 @@ pub(crate) async fn run(job: &Job) {
                 job,
                 main: None,
                 probe: None,
-                probe_permit: None,
+                connection_permit: None,
                 output: None,
             };
             job.set_publish(None);
@@ -121,7 +120,7 @@ impl<'a> Driver<'a> {
                 }
             }
             Action::Open(Line::Main, url) => {
-                job.is_on_fallback.store(url > 0, Ordering::Relaxed);
+                job.set_url(url);
                 job.enter(match job.rule.endpoints[url].is_listener() {
                     true => State::Idle,
                     false => State::Connecting,
@@ -129,18 +128,18 @@ impl<'a> Driver<'a> {
                 self.main = Some(self.connect(url));
             }
             Action::Open(Line::Probe, url) => {
-                (self.probe, self.probe_permit) = (None, None);
+                (self.probe, self.connection_permit) = (None, None);
                 let mut probe = self.connect(url);
-                match job.probe_permit() {
-                    Ok(permit) => self.probe_permit = Some(permit),
+                match job.connection_permit() {
+                    Ok(permit) => self.connection_permit = Some(permit),
                     Err(refusal) => probe.frames = stream::iter([Err(refusal)]).boxed(),
                 }
                 self.probe = Some(probe);
             }
-            Action::CloseProbe => (self.probe, self.probe_permit) = (None, None),
+            Action::CloseProbe => (self.probe, self.connection_permit) = (None, None),
             Action::Promote(url) => {
-                job.is_on_fallback.store(url > 0, Ordering::Relaxed);
-                (self.main, self.probe_permit) = (self.probe.take(), None);
+                job.set_url(url);
+                (self.main, self.connection_permit) = (self.probe.take(), None);
             }
             Action::Publish => self.publish().await?,
             Action::Report(failure) => job.report(failure),

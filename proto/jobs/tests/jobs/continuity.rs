@@ -1,4 +1,4 @@
-//! Running jobs go on without their lease, and whatever a scheduler has missed.
+//! Running jobs continue, whatever a scheduler has missed.
 #![allow(
     clippy::disallowed_methods,
     reason = "a test needs one instant to count from"
@@ -9,53 +9,12 @@ use std::time::{Duration, Instant};
 
 use selvage_jobs::via::Via;
 use selvage_jobs::wire::{JobId, Report, State, Status};
-use selvage_jobs::{Definition, Kind, Runner, Scheduler, Standing, Step, is_busy};
+use selvage_jobs::{Definition, Kind, Scheduler};
 
 use crate::machines::{offered, worker};
 
 const SECOND: Duration = Duration::from_secs(1);
 const STREAM: &str = "live/a";
-
-const fn held(epoch: u64, until: Instant) -> Standing {
-    Standing::Held { epoch, until }
-}
-
-#[test]
-fn an_attempt_begins_under_a_confirmed_lease_and_ends_only_for_a_successor() {
-    let (mut runner, zero) = (Runner::new(Kind::Push, SECOND, 7), Instant::now());
-    let at = |seconds| zero + seconds * SECOND;
-    for (lease, successor, now, step) in [
-        (Standing::Taken, 0, 0, Step::Confirm),
-        (held(5, at(2)), 0, 2, Step::Confirm),
-        (held(5, at(4)), 0, 3, Step::Work),
-        (held(5, at(4)), 4, 600, Step::Work),
-        // The lease has expired, and is granted again.
-        (Standing::Absent, 0, 601, Step::Work),
-        (held(9, at(603)), 8, 601, Step::Work),
-        (Standing::Taken, 0, 700, Step::Reacquire),
-        (Standing::Taken, 0, 700, Step::Confirm),
-        (held(12, at(703)), 0, 701, Step::Work),
-        (held(12, at(703)), 13, 800, Step::Reacquire),
-    ] {
-        runner.handle_successor(successor);
-        assert_eq!(runner.poll(lease, at(now)), step, "at {now}");
-    }
-    assert_eq!(runner.epoch(), 0);
-}
-
-#[test]
-fn a_busy_destination_is_tried_every_2_s() {
-    let (mut runner, mut now) = (Runner::new(Kind::Push, 30 * SECOND, 7), Instant::now());
-    let lease = held(1, now + 3_600 * SECOND);
-    for _ in 0..10 {
-        assert_eq!(runner.poll(lease, now), Step::Work);
-        runner.handle_busy(now);
-        assert_eq!(runner.poll(lease, now), Step::Rest(now + 2 * SECOND));
-        now += 2 * SECOND;
-    }
-    assert!(is_busy("NetStream.Publish.BadName", "Already publishing"));
-    assert!(!is_busy("NetStream.Publish.BadName", "Invalid stream key"));
-}
 
 fn id() -> JobId {
     JobId {

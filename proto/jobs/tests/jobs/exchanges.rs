@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use model::{StreamKey, VhostName};
 use selvage_jobs::wire::Role::{Reserve, Standby, Worker};
 use selvage_jobs::wire::{JobId, Report, Role, State, Status};
-use selvage_jobs::{Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
+use selvage_jobs::{Definition, Kind, Rule, Scheduler};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -151,40 +151,6 @@ fn edges_that_all_act_as_workers_are_reduced_to_the_one_with_the_lease() {
         roles(&mut scheduler, &reports, now),
         [Standby, Reserve, Worker].map(Some)
     );
-}
-
-#[test]
-fn only_a_worker_outside_its_back_off_wants_the_lease() {
-    let (mut runner, zero) = (Runner::new(Kind::Exchange, SECOND, 7), Instant::now());
-    let at = |seconds| zero + seconds * SECOND;
-    let lease = Standing::Held {
-        epoch: 1,
-        until: at(9),
-    };
-    runner.set_role(Standby);
-    assert_eq!(runner.poll(Standing::Absent, at(0)), Step::Yield(None));
-    runner.set_role(Worker);
-    assert_eq!(runner.poll(Standing::Absent, at(1)), Step::Confirm);
-    assert_eq!(runner.poll(lease, at(1)), Step::Work);
-    assert!(runner.resumes());
-    runner.handle_end(true, at(2));
-    assert!(matches!(runner.poll(lease, at(2)), Step::Yield(Some(_))));
-    assert_eq!(runner.poll(Standing::Absent, at(3)), Step::Confirm);
-    assert_eq!(runner.poll(lease, at(3)), Step::Work);
-    runner.set_role(Reserve);
-    assert_eq!(runner.poll(lease, at(4)), Step::Yield(None));
-}
-
-#[test]
-fn an_exchange_with_a_free_lease_begins_live_and_outlasts_its_confirmation() {
-    let (mut runner, now) = (Runner::new(Kind::Exchange, SECOND, 7), Instant::now());
-    let until = now + 2 * SECOND;
-    let lease = Standing::Held { epoch: 1, until };
-    assert_eq!(runner.poll(Standing::Absent, now), Step::Confirm);
-    let granted = now + SECOND / 100;
-    assert_eq!(runner.poll(lease, granted), Step::Work);
-    assert!(!runner.resumes());
-    assert_eq!(runner.poll(lease, until), Step::Work);
 }
 
 #[test]

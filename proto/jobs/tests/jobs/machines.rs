@@ -1,4 +1,4 @@
-//! The runner and the scheduler.
+//! The scheduler.
 #![allow(
     clippy::disallowed_methods,
     reason = "a test needs one instant to count from"
@@ -10,39 +10,9 @@ use std::time::{Duration, Instant};
 use selvage_jobs::ladder::Renditions;
 use selvage_jobs::via::Via;
 use selvage_jobs::wire::{JobId, Report, Status};
-use selvage_jobs::{Definition, Kind, Rule, Runner, Scheduler, Standing, Step};
+use selvage_jobs::{Definition, Kind, Rule, Scheduler};
 
 const SECOND: Duration = Duration::from_secs(1);
-
-#[test]
-fn pauses_double_up_to_the_longest_and_begin_again_after_a_minute_of_work() {
-    let (mut runner, mut now) = (Runner::new(Kind::Push, 30 * SECOND, 7), Instant::now());
-    let until = now + 3_600 * SECOND;
-    let lease = Standing::Held { epoch: 1, until };
-    for (worked, most) in [
-        (0, 0.05),
-        (0, 1.0),
-        (0, 2.0),
-        (0, 4.0),
-        (0, 8.0),
-        (0, 16.0),
-        (0, 30.0),
-        (59, 30.0),
-        (60, 0.05),
-    ] {
-        assert_eq!(runner.poll(lease, now), Step::Work);
-        now += worked * SECOND;
-        runner.handle_end(true, now);
-        let Step::Rest(due) = runner.poll(lease, now) else {
-            unreachable!()
-        };
-        assert!(
-            (0.75 * most..=most).contains(&(due - now).as_secs_f64()),
-            "{most}"
-        );
-        now = due;
-    }
-}
 
 pub(crate) fn worker(edge: &str, definition: Definition) -> Report {
     let about = Rule::new(Definition {

@@ -15,5 +15,6 @@ mod machines;
 mod pulls;
 mod pushes;
 mod rules;
+mod runner;
 mod secrets;
 mod srt_urls;
