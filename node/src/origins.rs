@@ -8,9 +8,8 @@
 //! | keep a stream to any one origin | [`OriginList::follow_one`] |
 //! | keep a stream to each origin | [`Client::dial`], with [`PerAddress`](crate::link::PerAddress) |
 //!
-//! An origin that has lost power, is cut off or is frozen refuses nothing, so each call would wait for its timeout. After a slow
-//! call, the client therefore probes the origin on a new connection. If the probe gets no answer either, the origin is *silent* for
-//! the whole process: calls to it fail quickly, and it is chosen last. Any answer, on any connection, ends the silence.
+//! An origin that answers nothing is *silent* for the whole process ([`problems::silence`]): calls to it fail quickly, and it is
+//! chosen last.
 
 mod asking;
 mod list;
@@ -22,6 +21,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use problems::silence::SLOW_CALL;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::transport::Channel;
@@ -34,9 +34,6 @@ use self::silence::Silence;
 use crate::link::{self, Address, ClientTls, Mismatch, Settings};
 use crate::metrics::{Calls, Timed};
 use crate::task::{Boxed, boxed};
-
-/// A call without a response for this long is slow: its origin is probed, and [`ask_any`] asks a second origin.
-const SLOW_CALL: Duration = Duration::from_millis(500);
 
 /// A connection leaves the pool when it has not been used for this long. Addresses change as pods are replaced.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

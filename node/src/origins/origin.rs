@@ -68,7 +68,7 @@ impl Origin {
     async fn send(self, request: Request<Body>) -> Result<Response<Body>, Status> {
         let connection = self.connection.as_ref().ok_or_else(|| self.no_answer())?;
         let silence = &connection.silence;
-        if silence.is_silent() && !silence.ends_soon().await {
+        if !silence.admits().await {
             return Err(self.no_answer());
         }
         let mut call = pin!(connection.channel()?.oneshot(request));

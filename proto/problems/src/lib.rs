@@ -16,6 +16,8 @@
 //!    with [`Node::handle_report`].
 //!
 //! Neither problems nor events use the Raft log, so they still work without a majority or a disk.
+//!
+//! [`silence`] decides whether a process still calls an origin that does not answer.
 
 #![forbid(unsafe_code)]
 
@@ -37,6 +39,7 @@ mod peers;
 mod problem;
 pub mod recording;
 pub mod renewal;
+pub mod silence;
 mod wire;
 
 pub use self::code::{Code, Severity};

@@ -8,4 +8,5 @@ mod bench;
 mod cluster;
 mod encoders;
 mod jobs;
+mod silence;
 mod storage;
