@@ -31,6 +31,7 @@
 //! * A lock has one holder, with the whole lease. Other clients change nothing meanwhile, and it ends.
 //! * A name has one holder in each epoch, and epochs increase. In the end it has none.
 //! * A temporary object is removed when no client uses it.
+//! * An edge that then loses power is lost one lease after its last heartbeat, although its link stays open.
 //!
 //! # Rooms
 //!
@@ -192,6 +193,8 @@ pub struct Report {
     pub granted: u64,
     /// Processes that were killed.
     pub kills: u64,
+    /// Edges that lost power, and then their lease.
+    pub power_losses: u64,
     /// Changes of the leader.
     pub elections: u64,
     /// Partitions of the network.
@@ -309,6 +312,7 @@ impl Report {
         self.granted += other.granted;
         self.tally.locked += other.tally.locked;
         self.kills += other.kills;
+        self.power_losses += other.power_losses;
         self.elections += other.elections;
         self.partitions += other.partitions;
         self.memberships += other.memberships;

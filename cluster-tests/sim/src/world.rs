@@ -5,6 +5,7 @@ mod edges;
 mod events;
 mod faults;
 mod guests;
+mod heartbeats;
 mod operator;
 mod origins;
 mod safety;
@@ -36,6 +37,9 @@ use super::{Options, Report};
 
 /// After the last fault, everything must become quiet within this time.
 const QUIET_WITHIN: Duration = Duration::from_secs(60);
+
+/// Shorter than the longest pause of an edge.
+const EDGE_LEASE: Duration = Duration::from_secs(3);
 
 /// The longest time between two faults.
 const FAULTS_EVERY: Duration = Duration::from_millis(1500);
@@ -168,8 +172,10 @@ enum Event {
     },
     /// An origin accepts an attachment.
     Accepted { conn: u64 },
-    /// A message of an edge arrives at its origin.
-    Up { conn: u64, message: Bytes },
+    /// An edge sends its next heartbeat.
+    Heartbeat { conn: u64 },
+    /// A message of an edge arrives at its origin. `None` is a heartbeat.
+    Up { conn: u64, message: Option<Bytes> },
     /// A message of an origin arrives at its edge.
     Down { conn: u64, message: Bytes },
     /// A connection breaks, for both sides.
@@ -357,6 +363,9 @@ impl World {
             }
         }
         self.judge()?;
+        if self.guests.is_empty() {
+            self.check_power_loss()?;
+        }
         self.report.rooms = self.rooms.counts;
         self.report.entries = self.truth.entries();
         for client in &self.clients {

@@ -60,7 +60,7 @@ fn two_hundred_seeds_break_no_rule() {
         it.batches,
     ];
     assert!(rooms.iter().all(|count| *count > 0), "{total:?}");
-    assert!(total.hls_files > 0, "{total:?}");
+    assert!(total.hls_files > 0 && total.power_losses > 0, "{total:?}");
     assert!(happened.iter().all(|count| *count > 0), "{total:?}");
 }
 

@@ -85,6 +85,9 @@ impl World {
         self.edges[place].conn = Some(conn);
         let at = self.net.in_order(here, there, self.now);
         self.at(at.saturating_sub(self.now), Event::Accepted { conn });
+        if self.sends_heartbeats(place) {
+            self.send_heartbeat(conn);
+        }
         let now = self.instant(here);
         if let Some(replica) = &mut self.edges[place].replica {
             replica.handle_attached_link(now);
@@ -128,8 +131,8 @@ impl World {
         Ok(())
     }
 
-    /// Sends a message to an origin. If the direction is cut, the attachment will break.
-    pub(super) fn send_up(&mut self, id: u64, message: Bytes) {
+    /// Sends a message or a heartbeat to an origin. If the direction is cut, the attachment will break.
+    pub(super) fn send_up(&mut self, id: u64, message: Option<Bytes>) {
         let Some(conn) = self.conns.get_mut(&id) else {
             return;
         };
@@ -191,7 +194,7 @@ impl World {
                         self.edges[place].seen = *seen;
                     }
                     if let Some(conn) = self.edges[place].conn {
-                        self.send_up(conn, message.encode());
+                        self.send_up(conn, Some(message.encode()));
                     }
                 }
                 ToShell::Update {

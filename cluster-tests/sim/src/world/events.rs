@@ -16,7 +16,9 @@ impl World {
             Event::Up { conn, .. } | Event::Accepted { conn } => {
                 self.conns.get(conn).map(|conn| Host::Origin(conn.origin))
             }
-            Event::Down { conn, .. } => self.conns.get(conn).map(|conn| Host::Edge(conn.edge)),
+            Event::Down { conn, .. } | Event::Heartbeat { conn } => {
+                self.conns.get(conn).map(|conn| Host::Edge(conn.edge))
+            }
             Event::Synced { origin, .. }
             | Event::StateSaved { origin, .. }
             | Event::StateSent { origin, .. } => Some(Host::Origin(*origin)),
@@ -128,11 +130,15 @@ impl World {
                     self.drain_origin(origin)?;
                 }
             }
+            Event::Heartbeat { conn } => self.send_heartbeat(conn),
             Event::Up { conn, message } => {
                 if let Some((origin, member)) = self.attached(conn) {
-                    member
-                        .handle_edge(AttachId(conn), message, now)
-                        .map_err(|error| format!("o{origin} refuses a message: {error}"))?;
+                    match message {
+                        Some(message) => member
+                            .handle_edge(AttachId(conn), message, now)
+                            .map_err(|error| format!("o{origin} refuses a message: {error}"))?,
+                        None => member.handle_heartbeat(AttachId(conn)),
+                    }
                     self.drain_origin(origin)?;
                 }
             }

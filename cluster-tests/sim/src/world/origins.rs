@@ -7,7 +7,7 @@ use consensus::Role;
 use member::{Member, Output, Setup};
 use model::{LogIndex, NodeId};
 
-use super::{Event, Outcome, World};
+use super::{EDGE_LEASE, Event, Outcome, World};
 use crate::client::Subject;
 use crate::disk::Saved;
 use crate::net::Host;
@@ -21,7 +21,7 @@ impl World {
         let mut setup = Setup::new(origin.id, origin.stamp, seed);
         // Small numbers, so that states are saved and sent often.
         (setup.snapshot_entries, setup.tail_entries) = saves;
-        setup.edge_lease = Duration::from_secs(3);
+        setup.edge_lease = EDGE_LEASE;
         let member = Member::new(setup, origin.disk.restored(), now);
         let member = member.unwrap_or_else(|error| panic!("o{place}: {error}"));
         origin.membership = Some(member.status().log.membership);
