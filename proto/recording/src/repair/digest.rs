@@ -23,6 +23,8 @@ pub struct Digest {
     pub unverified: u64,
     /// A segment is unclaimed, damaged or gone.
     pub needs_care: bool,
+    /// Two segments have the same frames, so [`Self::bytes`] may be more than is played.
+    pub has_overlap: bool,
 }
 
 /// What another origin says about a stream.
@@ -40,8 +42,12 @@ impl Digest {
     /// The digest of a [survey](crate::manifest::Manifest::survey).
     #[must_use]
     pub fn of(all: &[Held]) -> Self {
+        let overlaps = |[one, next]: &[Held; 2]| {
+            one.piece.epoch == next.piece.epoch && next.piece.first < one.piece.next
+        };
         let mut digest = Self {
             oldest_ms: u64::MAX,
+            has_overlap: all.array_windows().any(overlaps),
             ..Self::default()
         };
         for held in all {
@@ -82,7 +88,7 @@ impl Digest {
     ) -> Option<u64> {
         let is_whole = |it: &Offer<'_>| it.hash.is_none_or(|it| it == 0 || it == self.hash);
         let is_listed = recording.summary().is_some_and(|it| it.bytes == self.bytes);
-        if self.needs_care || !is_listed || !others.iter().all(is_whole) {
+        if self.needs_care || self.has_overlap || !is_listed || !others.iter().all(is_whole) {
             return None;
         }
         let mut holders = others.iter().filter(|it| it.hash == Some(self.hash));

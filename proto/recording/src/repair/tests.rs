@@ -146,3 +146,23 @@ fn digests_count_the_same_missing_copies_as_lists_or_ask_for_the_lists() {
     }
     assert_eq!(settled, 3 * 3 * 3);
 }
+
+#[test]
+fn digests_do_not_settle_a_recording_whose_row_counts_a_covered_segment() {
+    // The publish has moved in the middle of a segment, and the next origin has stored the whole one.
+    let (short, mut catalog) = (piece(0), Catalog::default());
+    let own = [short, Piece { next: 2, ..short }].map(|piece| {
+        catalog.note_stored(&piece);
+        Held {
+            piece,
+            condition: Verified,
+            stored_ms: 0,
+        }
+    });
+    let digest = Digest::of(&own);
+    assert_eq!(catalog.recording.summary().unwrap().bytes, digest.bytes);
+    assert_eq!(
+        digest.missing(&key(), "own", &catalog.recording, &[], 1),
+        None
+    );
+}
