@@ -9,11 +9,14 @@
 //! * [`pulls`]: a pull does not stay on a source that stands, and reads the first URL once the faults are over.
 //! * [`recordings`]: every recorded frame is played once and in order, a deletion is final, and copies return to their number.
 //! * [`disks`]: no file is removed without proof, no damaged byte is served, and a ready cluster has verified copies.
+//!
+//! The last two run the real repair at their [`origins`].
 
 mod disks;
 mod jobs;
 mod leases;
 mod log;
+mod origins;
 mod pulls;
 mod recordings;
 

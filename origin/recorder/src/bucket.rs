@@ -29,7 +29,7 @@ use recording::Piece;
 pub(super) use self::index::may_be_indexed;
 use self::listing::Listing;
 pub use self::listing::Problem;
-pub(super) use self::proof::Logs;
+pub(super) use self::proof::{Logs, Proof};
 use super::catalog::stream_named;
 use origin_config::parse_store;
 

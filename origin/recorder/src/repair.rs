@@ -1,68 +1,55 @@
-//! Compares the stores with the catalog in the background. The crate [`recording`] decides; these modules carry it out.
+//! Drives the machines of [`recording::repair`], which compare the stores with the catalog in the background.
 //!
 //! | module | job |
 //! |---|---|
-//! | [`sweep`] | finds the recordings that need work: when an origin starts, leaves or returns, and from time to time |
-//! | [`stream`] | updates the row of one recording, and restores its copies |
-//! | [`removal`] | moves deleted and replaced segments to the trash, and adopts those of other servers |
-//! | [`scrub`] | verifies the files |
+//! | [`passes`], [`steps`] | run the passes on one recording |
+//! | [`sweep`] | carries out the sweep over all recordings, and keeps the digests of the folder |
+//! | [`scrub`] | starts the passes that verify files |
 //! | [`retention`] | removes old segments, and empties the trash |
-//! | [`leaving`] | moves recordings off origins before they are removed |
+//! | [`scan`] | lists what the object store had before the catalog |
+//! | [`deletion`], [`sessions`], [`leaving`] | requests of operators: deletions, imports, and the removal of origins |
 //! | [`report`] | tells other origins and the operator how the recordings are |
 
 mod deletion;
 mod leaving;
-mod removal;
+mod passes;
 mod report;
 mod retention;
 mod scan;
 mod scrub;
 mod sessions;
-mod stream;
+mod steps;
 mod sweep;
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use futures_util::StreamExt as _;
 use model::StreamKey;
 use node::problems::LastError;
 use parking_lot::Mutex;
 use recording::Recording;
-use recording::repair::Digest;
-use tokio::sync::{Notify, watch};
+use recording::repair::pass::Work;
+use recording::repair::schedule::{Due, Settings};
+use recording::repair::{Digest, Fault, Members, Schedule};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tonic::{Code, Status};
 
 use self::leaving::Leaving;
 use self::report::Findings;
-use self::stream::Work;
-use self::sweep::Sweeps;
 use super::bucket::Bucket;
 use super::catalog::stream_named;
 use super::folder::Folder;
-use super::stores::Stores;
+use super::stores::{Peer, Stores};
 use origin_config::{Record, Rules};
 use origin_raft::{Leadership, RaftHandle, Update};
 
 /// How often the other origins are asked how they are.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 
-/// How often missing copies are tried again, at most.
-const RETRY_EVERY: Duration = Duration::from_secs(2);
-
-/// Work without a reason rests for this many times as long as it took.
-const REST_FACTOR: u32 = 20;
-
-/// Recordings that are handled at a time.
-const STREAMS: usize = 8;
-
-/// Recordings that wait to be handled singly. With more, all are swept.
-const QUEUED_MAX: usize = 10_000;
-
-/// The code of errors of this origin's folder. They are reported, and do not hold up other recordings.
+/// The code of errors that are a [`Fault::Folder`].
 const FOLDER_ERROR: Code = Code::DataLoss;
 
 /// The repair of this origin. Clones are the same.
@@ -86,77 +73,51 @@ pub(super) struct Setup {
 
 struct Shared {
     setup: Setup,
-    /// Differs after a restart: the folder may be another one then.
+    /// See [`recording::repair::Health::incarnation`].
     incarnation: u64,
-    state: Mutex<State>,
+    schedule: Mutex<Schedule>,
+    /// Wakes the lanes of the schedule.
+    changed: watch::Sender<()>,
+    findings: Mutex<Findings>,
+    leaving: Mutex<Option<Leaving>>,
     /// The folder of this origin; `None` until it was read. Held while it is read.
     digests: tokio::sync::Mutex<Option<BTreeMap<StreamKey, Digest>>>,
     /// One lock for each stream whose segments are being removed from the object store.
-    purges: Mutex<BTreeMap<StreamKey, Weak<tokio::sync::Mutex<()>>>>,
+    bucket_locks: Mutex<BTreeMap<StreamKey, Weak<tokio::sync::Mutex<()>>>>,
     /// Copies that are being made of new segments, and segments that wait for the object store.
     copying: AtomicU64,
     uploading: AtomicU64,
-    /// See [`recording::repair::Store::evicted_before_ms`].
-    evicted_before_ms: AtomicU64,
     /// Times that the segments of a recording were listed.
     comparisons: AtomicU64,
-    is_unwritable: AtomicBool,
-    sweep: Notify,
-    single: Notify,
-    verify: Notify,
-    retain: Notify,
-}
-
-#[derive(Default)]
-struct State {
-    queued: BTreeMap<StreamKey, Work>,
-    /// Recordings that have left the queue, and whose copies are not counted yet.
-    counting: usize,
-    missing: BTreeMap<StreamKey, u64>,
-    unverified: BTreeMap<StreamKey, u64>,
-    sweeps: Sweeps,
-    leaving: Option<Leaving>,
-    findings: Findings,
-    /// The last error of the folder since the present sweep began.
-    folder_error: Option<String>,
-    /// The last sweep had such an error.
-    is_failing: bool,
-}
-
-/// Keeps only counts above 0. Returns whether the stream is new in `counts`.
-fn set_count(counts: &mut BTreeMap<StreamKey, u64>, key: &StreamKey, count: u64) -> bool {
-    if count == 0 {
-        counts.remove(key);
-        return false;
-    }
-    counts.insert(key.clone(), count).is_none()
 }
 
 impl Repair {
     pub(super) fn new(setup: Setup) -> Self {
+        let settings = Settings {
+            incarnation: node::random::nonzero(),
+            has_bucket: setup.bucket.is_some(),
+            keep_trash: setup.settings.keep_trash,
+        };
         Self(Arc::new(Shared {
             setup,
-            incarnation: node::random::nonzero(),
-            state: Mutex::default(),
+            incarnation: settings.incarnation,
+            schedule: Mutex::new(Schedule::new(settings, Instant::now())),
+            changed: watch::Sender::default(),
+            findings: Mutex::default(),
+            leaving: Mutex::default(),
             digests: tokio::sync::Mutex::default(),
-            purges: Mutex::default(),
+            bucket_locks: Mutex::default(),
             copying: AtomicU64::new(0),
             uploading: AtomicU64::new(0),
-            evicted_before_ms: AtomicU64::new(0),
             comparisons: AtomicU64::new(0),
-            is_unwritable: AtomicBool::new(false),
-            sweep: Notify::new(),
-            single: Notify::new(),
-            verify: Notify::new(),
-            retain: Notify::new(),
         }))
     }
 
-    /// Starts its tasks.
+    /// Starts the background tasks.
     pub(super) fn run(&self, tasks: &mut JoinSet<()>) {
         tasks.spawn(node::task::boxed(self.clone().watch_peers()));
         tasks.spawn(node::task::boxed(self.clone().watch_rows()));
-        tasks.spawn(node::task::boxed(self.clone().handle_singles()));
+        tasks.spawn(node::task::boxed(self.clone().repair_queued()));
         tasks.spawn(node::task::boxed(self.clone().sweep_for_ever()));
         tasks.spawn(node::task::boxed(self.clone().verify_new_files()));
         tasks.spawn(node::task::boxed(self.clone().scrub_for_ever()));
@@ -167,7 +128,7 @@ impl Repair {
 
     /// The catalog or the copies of a recording may be incomplete.
     pub fn check(&self, key: &StreamKey) {
-        self.queue(key, Work::Count);
+        self.change(|it| it.queue(key, Work::Count));
     }
 
     /// The counter of copies that are being made of new segments.
@@ -184,22 +145,29 @@ impl Repair {
         self.0.uploading.store(segments as u64, Ordering::Relaxed);
     }
 
-    /// The folder of this origin takes no files, or does again.
+    /// See [`Schedule::set_unwritable`].
     pub fn set_unwritable(&self, is_unwritable: bool) {
-        if self.0.is_unwritable.swap(is_unwritable, Ordering::Relaxed) && !is_unwritable {
-            self.sweep_soon();
-        }
+        self.change(|it| it.set_unwritable(is_unwritable));
     }
 
-    fn queue(&self, key: &StreamKey, work: Work) {
-        let mut state = self.0.state.lock();
-        if state.queued.len() >= QUEUED_MAX {
-            drop(state);
-            return self.sweep_soon();
+    /// Calls the schedule, and has its lanes poll again.
+    fn change<T>(&self, call: impl FnOnce(&mut Schedule) -> T) -> T {
+        let result = call(&mut self.0.schedule.lock());
+        self.0.changed.send_replace(());
+        result
+    }
+
+    /// Waits until a lane of the schedule has work.
+    async fn next<T>(&self, poll: fn(&mut Schedule, Instant) -> Due<T>) -> T {
+        let mut changed = self.0.changed.subscribe();
+        loop {
+            let due = poll(&mut self.0.schedule.lock(), Instant::now());
+            match due {
+                Due::Now(work) => return work,
+                Due::At(at) => drop(tokio::time::timeout_at(at.into(), changed.changed()).await),
+                Due::Idle => drop(changed.changed().await),
+            }
         }
-        let queued = state.queued.entry(key.clone()).or_insert(work);
-        *queued = work.max(*queued);
-        self.0.single.notify_one();
     }
 
     /// Tells the folder the name of the Raft log, which a restore changes. Returns that name.
@@ -210,22 +178,43 @@ impl Repair {
         // Logs of the first release have no name.
         let name = if name == 0 { raft.cluster() } else { name };
         if self.0.setup.folder.set_log(name) {
-            self.0.state.lock().sweeps.rescan();
-            self.0.sweep.notify_one();
-            self.0.retain.notify_one();
+            self.change(Schedule::handle_new_log);
         }
         Ok(name)
     }
 
+    fn members(&self, peers: &[Peer]) -> Members {
+        let setup = &self.0.setup;
+        Members {
+            name: setup.raft.name().to_owned(),
+            node: self.node(),
+            incarnation: self.0.incarnation,
+            now_ms: node::clock::now_ms(),
+            leads: setup.lead.borrow().here,
+            copies: self.copies_of(peers.len() + 1),
+            repair_after: setup.settings.repair_after,
+            others: peers.iter().map(Peer::member).collect(),
+        }
+    }
+
+    fn node(&self) -> u64 {
+        self.0.setup.raft.running().map_or(0, |it| it.0.0.get())
+    }
+
+    /// How many of so many origins keep each segment. Segments leave the folders once the object store has them.
+    fn copies_of(&self, origins: usize) -> usize {
+        match self.0.setup.bucket {
+            Some(_) => 1,
+            None => fabric::pieces::copies_of(self.0.setup.settings.copies, origins),
+        }
+    }
+
     async fn watch_peers(self) {
-        let mut known = 0;
         loop {
             let _ = self.learn_log().await;
             let peers = self.0.setup.stores.poll().await;
-            let view = peers.map_or(0, |peers| self.view(&peers));
-            if std::mem::replace(&mut known, view) != view {
-                self.sweep_soon();
-            }
+            let view = peers.map_or(0, |peers| self.members(&peers).view());
+            self.change(|it| it.handle_view(view));
             tokio::time::sleep(POLL_EVERY).await;
         }
     }
@@ -233,23 +222,15 @@ impl Repair {
     async fn watch_rows(self) {
         let raft = &self.0.setup.raft;
         let mut updates = raft.updates();
-        let mut revisions: HashMap<String, u64> = HashMap::new();
         loop {
             match updates.next().await {
-                Update::All => self.sweep_soon(),
+                Update::All => self.change(Schedule::sweep_soon),
                 Update::Row(path) => {
-                    let Some(name) = path.key::<Recording>() else {
-                        continue;
-                    };
-                    if revisions.len() >= QUEUED_MAX {
-                        revisions.clear();
-                    }
-                    let row = raft.tables().get::<Recording>(name).row;
-                    let revision = row.map_or(0, |row| row.revision());
-                    if revisions.insert(name.to_owned(), revision) != Some(revision)
+                    if let Some(name) = path.key::<Recording>()
                         && let Some(key) = stream_named(name)
                     {
-                        self.queue(&key, Work::Tidy);
+                        let row = raft.tables().get::<Recording>(name).row;
+                        self.change(|it| it.handle_row(&key, row.map_or(0, |it| it.revision())));
                     }
                 }
                 Update::Deployments => {}
@@ -257,60 +238,16 @@ impl Repair {
         }
     }
 
-    async fn handle_singles(self) {
+    async fn repair_queued(self) {
         loop {
-            self.0.single.notified().await;
-            let queued = self.0.state.lock().queued.clone();
-            if self.handle_all(queued).await.is_err() {
-                tokio::time::sleep(RETRY_EVERY).await;
-                self.0.single.notify_one();
+            let keys = self.next(Schedule::poll_queue).await;
+            if self.repair_all(keys, Work::Tidy).await.is_err() {
+                self.change(|it| it.handle_queue_failure(Instant::now()));
             }
         }
     }
 
-    /// Returns the last error. A recording that fails does not hold up the others.
-    async fn handle_all(
-        &self,
-        works: impl IntoIterator<Item = (StreamKey, Work)>,
-    ) -> Result<(), Status> {
-        let works: Vec<_> = works.into_iter().collect();
-        let handle = |(key, work): (StreamKey, Work)| {
-            let this = self.clone();
-            node::task::boxed(async move { this.handle_queued(key, work).await })
-        };
-        let mut handled = futures_util::stream::iter(works)
-            .map(handle)
-            .buffer_unordered(STREAMS);
-        let mut result = Ok(());
-        while let Some(done) = handled.next().await {
-            result = done.and(result);
-        }
-        result
-    }
-
-    async fn handle_queued(&self, key: StreamKey, work: Work) -> Result<(), Status> {
-        let (queued, counts) = {
-            let mut state = self.0.state.lock();
-            let queued = state.queued.remove(&key);
-            let counts = usize::from(queued > Some(Work::Tidy));
-            state.counting += counts;
-            (queued, counts)
-        };
-        let done = self
-            .handle(&key, queued.map_or(work, |it| it.max(work)))
-            .await;
-        let mut state = self.0.state.lock();
-        state.counting -= counts;
-        match (done, queued) {
-            (Err(why), _) if why.code() == FOLDER_ERROR => Ok(()),
-            (Err(why), Some(queued)) => {
-                state.queued.entry(key).or_insert(queued);
-                Err(why)
-            }
-            (done, _) => done,
-        }
-    }
-
+    /// Works with the folder. The next sweep reports an error as a problem.
     async fn with_folder<T: Send + 'static>(
         &self,
         act: impl FnOnce(&Folder) -> std::io::Result<T> + Send + 'static,
@@ -320,8 +257,24 @@ impl Repair {
         }
         let done = self.0.setup.folder.in_thread(act).await;
         done.map_err(|error| {
-            self.0.state.lock().folder_error = Some(error.to_string());
+            self.change(|it| it.handle_folder_error(error.to_string()));
             Status::new(FOLDER_ERROR, error.to_string())
         })
     }
+}
+
+fn fault(why: &Status) -> Fault {
+    match why.code() == FOLDER_ERROR {
+        true => Fault::Folder,
+        false => Fault::Cluster,
+    }
+}
+
+fn no_member() -> Status {
+    Status::unavailable("this origin is no member")
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "for map_err")]
+fn bucket_error(error: std::io::Error) -> Status {
+    Status::unavailable(error.to_string())
 }

@@ -1,6 +1,6 @@
 //! The folders of the other origins.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,8 @@ use futures_util::future::join_all;
 use model::{NodeId, StreamKey};
 use node::origins::{Client, Origin};
 use parking_lot::Mutex;
-use recording::repair::Store;
+use recording::repair::pass::Inventory;
+use recording::repair::{Health, Member};
 use recording::{Piece, packed};
 use tonic::Status;
 
@@ -50,13 +51,6 @@ pub(super) struct Peer {
     /// When it answered last, or became known.
     pub(super) seen: Instant,
     origin: Origin,
-}
-
-/// The segments of a stream in the folder of another member.
-#[derive(Default)]
-pub(super) struct Inventory {
-    pub(super) offered: Vec<Piece>,
-    pub(super) damaged: Vec<Piece>,
 }
 
 impl Stores {
@@ -118,17 +112,24 @@ impl Peer {
         RecordingsClient::new(self.origin.clone())
     }
 
-    pub(super) fn evicted_before_ms(&self) -> u64 {
-        self.health.map_or(0, |it| it.evicted_before_ms)
-    }
-
-    /// Its folder for the repair of one recording.
-    pub(super) fn store_with<'a>(&'a self, inventory: Option<&'a Inventory>) -> Store<'a> {
-        Store {
-            name: &self.name,
-            pieces: inventory.map(|it| it.offered.as_slice()),
-            evicted_before_ms: self.evicted_before_ms(),
-            is_unwritable: self.health.is_some_and(|it| it.is_unwritable),
+    /// What the repair's machines know about this origin.
+    pub(super) fn member(&self) -> Member {
+        let health = self.health.map(|it| Health {
+            incarnation: it.incarnation,
+            now_ms: it.now_ms,
+            checked: it.checked,
+            evicted_before_ms: it.evicted_before_ms,
+            is_unwritable: it.is_unwritable,
+            is_failing: it.is_failing,
+            missing: it.missing,
+            unverified: it.unverified,
+            lost: it.lost,
+        });
+        Member {
+            node: self.node.0.get(),
+            name: self.name.clone(),
+            health,
+            unseen_for: self.seen.elapsed(),
         }
     }
 
@@ -159,10 +160,10 @@ impl Peer {
     }
 
     /// The digests of its folder, by the hash of the stream.
-    pub(super) async fn digests(&self) -> Result<HashMap<u64, u64>, Status> {
+    pub(super) async fn digests(&self) -> Result<BTreeMap<u64, u64>, Status> {
         within(LIST_TIMEOUT, async {
             let messages = self.client().digests(RecordingNamesQuery {}).await?;
-            let (mut messages, mut all) = (messages.into_inner(), HashMap::new());
+            let (mut messages, mut all) = (messages.into_inner(), BTreeMap::new());
             while let Some(some) = messages.message().await? {
                 all.extend(some.streams.into_iter().zip(some.hashes));
             }

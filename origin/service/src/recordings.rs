@@ -18,7 +18,7 @@ use fabric::v1::{
 use fabric::{GRPC_MESSAGE_MAX, convert};
 use model::StreamKey;
 use recording::limits::FILE_BYTES_MAX;
-use recording::manifest::Condition;
+use recording::repair::pass::Inventory;
 use recording::{ImportStep, Piece, packed};
 use tokio::sync::Semaphore;
 use tokio_stream::Stream;
@@ -184,14 +184,12 @@ impl Recordings for Service {
         let (before, key) = (query.before(), key(query.key)?);
         let _thread = self.threads.acquire().await;
         let held = self.recorder.repair().inventory(&key, before).await?;
-        let offered = held.iter().filter(|it| it.is_offered());
-        let offered: Vec<_> = offered.map(|it| it.piece).collect();
+        let Inventory {
+            offered,
+            mut damaged,
+        } = Inventory::of(&held);
         let mut lists = listing::in_messages(&RecordingList::default(), &offered, true);
-        let damaged = held.iter().filter(|it| it.condition == Condition::Damaged);
-        let damaged: Vec<_> = damaged
-            .map(|it| it.piece)
-            .take(listing::PACKED_MAX)
-            .collect();
+        damaged.truncate(listing::PACKED_MAX);
         lists[0].damaged = packed::pack(&damaged).into();
         Ok(answer(lists.into_iter()))
     }

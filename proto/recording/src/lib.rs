@@ -20,7 +20,7 @@
 //! | [`seal`] | whether a file is whole, and which Raft log it belongs to |
 //! | [`manifest`] | which files of a folder are claimed, verified, damaged or gone |
 //! | [`Catalog::verdict`] | whether a segment that is not played is removed, adopted or left alone |
-//! | [`repair`] | which copies are made, which segments are lost, and whether a disk may be replaced |
+//! | [`repair`] | when and in which order stores are compared, which copies are made, and whether a disk may be replaced |
 //! | [`retention`] | what is removed for its age, or for space |
 
 #![forbid(unsafe_code)]

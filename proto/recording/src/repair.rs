@@ -1,18 +1,33 @@
-//! Decides which copies of a recording one origin makes, and which segments are lost.
+//! Keeps the stores and the catalog equal, and every segment in its number of copies. Each origin runs these machines for itself:
 //!
-//! Every origin plans for itself, from the same lists. Of the origins that have a segment, the first in the stream's order
-//! sends it. An origin whose own copy is damaged or gone fetches a good one. Copies beyond the wanted number stay: two origins
-//! may share one folder. What may be *removed* is decided by [`Catalog::verdict`].
+//! | machine | decides |
+//! |---|---|
+//! | [`Schedule`] | which recordings need work, and when failed work is tried again |
+//! | [`Pass`] | what is listed, claimed, verified, copied, removed and adopted for one recording, and in which order |
+//! | [`Expiry`](expiry::Expiry) | the same for one round of retention |
+//!
+//! A pass gets its copies from a [`Plan`], which every origin makes from the same lists. Of the origins that have a segment, the
+//! first in the stream's order sends it. An origin whose own copy is damaged or gone fetches a good one. Copies beyond the wanted
+//! number stay, because two origins may share one folder. [`Catalog::verdict`] decides what may be removed.
 
+mod agenda;
 mod digest;
+pub mod expiry;
+mod members;
+pub mod pass;
 mod readiness;
+pub mod schedule;
 
 use std::collections::BTreeMap;
 
 use model::StreamKey;
 
+pub use self::agenda::Fault;
 pub use self::digest::{Digest, Offer};
+pub use self::members::{Health, Member, Members};
+pub use self::pass::Pass;
 pub use self::readiness::{Report, Unsettled, unsettled};
+pub use self::schedule::Schedule;
 use crate::catalog::Catalog;
 use crate::manifest::{Condition, Held};
 use crate::piece::Piece;

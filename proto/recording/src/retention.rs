@@ -1,5 +1,7 @@
 //! Decides which segments one origin removes for `record.max_age` and `record.max_size`.
 
+use std::time::Duration;
+
 use crate::manifest::{Condition, Held};
 
 /// An origin takes old segments again when it uses less than so many tenths of `record.max_size`.
@@ -28,6 +30,25 @@ pub fn expired_before(trusted_now: Option<u64>, max_age_ms: u64) -> u64 {
     now_ms.map_or(0, |now_ms| now_ms.saturating_sub(max_age_ms))
 }
 
+/// What was moved to the trash before the result is due.
+#[must_use]
+pub fn trash_before(trusted_now: Option<u64>, keep_trash: Duration) -> u64 {
+    expired_before(trusted_now, millis(keep_trash).max(1))
+}
+
+/// The pause between two looks at a trash. It is shorter than `usual` if `record.keep_trash` is.
+#[must_use]
+pub fn pause(usual: Duration, keep_trash: Duration) -> Duration {
+    match keep_trash {
+        Duration::ZERO => usual,
+        time => usual.min(time.max(Duration::from_secs(1))),
+    }
+}
+
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Whether a segment is removed if those [dated](Held::dated_ms) before `before_ms` are due. Unclaimed files are not ours.
 #[must_use]
 pub fn is_due(held: &Held, before_ms: u64) -> bool {
@@ -40,8 +61,13 @@ pub const fn takes_space(held: &Held) -> bool {
     !matches!(held.condition, Condition::Unclaimed | Condition::Vanished)
 }
 
-/// The time before which an origin has no room for segments. `sizes` has the date and the bytes of each segment that
-/// [takes space](takes_space), and `before` is the last result.
+/// The date and the bytes of each segment that [takes space](takes_space).
+pub fn sizes(all: impl IntoIterator<Item = Held>) -> impl Iterator<Item = (u64, u64)> {
+    let all = all.into_iter().filter(takes_space);
+    all.map(|it| (it.dated_ms(), it.piece.bytes))
+}
+
+/// The time before which an origin has no room for segments with these [`sizes`]. `before` is the last result.
 #[must_use]
 pub fn evicted_before(mut sizes: Vec<(u64, u64)>, max_size: u64, before: u64) -> u64 {
     let mut bytes: u64 = sizes.iter().map(|(_, bytes)| bytes).sum();

@@ -1,6 +1,7 @@
 //! One recording on the disks of three origins, with real files in memory. Files rot, are cut off or vanish; disks are read-only,
 //! full, small or replaced; operators copy in the files of other servers; another cluster shares a folder; and the clocks of
 //! edges and of one origin are days off. The row is always current here: [`super::recordings`] has origins that lag.
+//! Some passes of the repair take many events, so other passes overtake them.
 //!
 //! 1. No file is removed without proof.
 //! 2. No damaged byte is served, and a good copy is found if a running origin has one.
@@ -8,29 +9,25 @@
 //! 4. After the faults, every segment of this log that was not ended and has a good copy is played, and has its copies.
 
 mod faults;
-mod repair;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::{Epoch, StreamKey, VhostName};
-use recording::manifest::{Change, Condition, File, Held, Manifest};
-use recording::repair::unsettled;
-use recording::{Catalog, LogStart, Piece, Timeline, seal};
+use model::{Epoch, LogIndex, StreamKey, VhostName};
+use recording::manifest::Condition;
+use recording::repair::pass::Row;
+use recording::{Catalog, LogStart, Piece, Recording, Timeline, retention};
 
 use super::Durable;
 use super::log::ORIGINS;
+use super::origins::{
+    self, COPIES, Cause, Cluster, Driver, NEIGHBOUR, Origins, RESCAN_MS, START_MS, THIS,
+};
 use crate::dice::Dice;
 
-const NAMES: [&str; ORIGINS] = ["origin-0", "origin-1", "origin-2"];
-const COPIES: usize = 2;
-
-/// The names of this log, of a server whose files are copied in, and of the cluster that shares the first folder.
-const THIS: u64 = 0xa;
+/// The Raft log of a server whose files are copied in.
 const OTHER: u64 = 0xb;
-const NEIGHBOUR: u64 = 0xc;
 
-const START_MS: u64 = 1_766_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
 const MAX_AGE_MS: u64 = 36 * HOUR_MS;
 
@@ -39,13 +36,11 @@ const EVENT: Duration = Duration::from_millis(20);
 
 struct World<'a> {
     dice: Dice,
-    now_ms: u64,
-    key: StreamKey,
+    origins: Origins,
     catalog: Catalog,
-    disks: [Disk; ORIGINS],
+    /// Grows with each change of the row.
+    version: LogIndex,
     truth: BTreeMap<Piece, Truth>,
-    /// 0 keeps recordings of any age.
-    max_age_ms: u64,
     counts: &'a mut Durable,
     trace: bool,
 }
@@ -61,40 +56,19 @@ struct Truth {
     is_ended: bool,
 }
 
-#[derive(Default)]
-struct Disk {
-    files: BTreeMap<Piece, Stored>,
-    manifest: Manifest,
-    is_down: bool,
-    is_read_only: bool,
-    is_full: bool,
-    max_size: u64,
-    evicted_before_ms: u64,
-    /// How far the clock of its origin is ahead.
-    ahead_ms: i64,
-    writes: u64,
-}
-
-#[derive(Clone)]
-struct Stored {
-    content: Vec<u8>,
-    stamp: u64,
-    stored_ms: u64,
-    /// The content has changed without a write, and nobody has read it since.
-    has_rotted: bool,
-}
-
 pub(super) fn run(
     mut dice: Dice,
     trouble: Duration,
     trace: bool,
     counts: &mut Durable,
 ) -> Result<(), String> {
+    let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
+    let mut origins = Origins::new(key, &dice);
+    origins.max_age_ms = if dice.in_thousand(400) { MAX_AGE_MS } else { 0 };
+    origins.disks[0].is_shared = true;
     let mut world = World {
-        max_age_ms: if dice.in_thousand(400) { MAX_AGE_MS } else { 0 },
         dice,
-        now_ms: START_MS,
-        key: StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap(),
+        origins,
         catalog: Catalog {
             since: Epoch(2),
             bound: Epoch(4),
@@ -104,52 +78,67 @@ pub(super) fn run(
             },
             ..Catalog::default()
         },
-        disks: Default::default(),
+        version: LogIndex(0),
         truth: BTreeMap::new(),
         counts,
         trace,
     };
     let played = world.play(trouble);
-    played.map_err(|error| format!("{} ms: {error}", world.now_ms - START_MS))
+    played.map_err(|error| format!("{} ms: {error}", world.origins.now_ms - START_MS))
 }
 
 impl World<'_> {
     fn play(&mut self, trouble: Duration) -> Result<(), String> {
         for _ in 0..trouble.as_millis() / EVENT.as_millis() {
-            self.now_ms += 30_000 + self.dice.draw() % HOUR_MS;
+            self.origins.now_ms += 30_000 + self.dice.draw() % HOUR_MS;
             self.catalog.bound.0 += 1;
             self.disturb()?;
+            Driver::dawdle(self, 300)?;
         }
-        for disk in &mut self.disks {
+        for origin in 0..ORIGINS {
+            let disk = &mut self.origins.disks[origin];
             (disk.is_down, disk.is_read_only, disk.is_full) = (false, false, false);
-            (disk.max_size, disk.evicted_before_ms, disk.ahead_ms) = (0, 0, 0);
+            (disk.max_size, disk.ahead_ms) = (0, 0);
+            self.origins.schedules[origin].set_evicted_before(0);
         }
         for _ in 0..4 {
+            self.origins.now_ms += RESCAN_MS;
             for origin in 0..ORIGINS {
                 self.catalog.bound.0 += 1;
-                self.scrub(origin, true);
-                self.repair(origin, true)?;
+                let mut driver = Driver::new(self, origin);
+                driver.finish_slow_work()?;
+                driver.scrub()?;
+                driver.repair()?;
             }
         }
         self.judge()
     }
 
     fn played(&self) -> Vec<Piece> {
-        let all = self.disks.iter().flat_map(|it| it.files.keys().copied());
-        let timeline = Timeline::of(&self.catalog, all);
+        let timeline = Timeline::of(&self.catalog, self.origins.pieces());
         timeline.entries().iter().map(|it| it.piece).collect()
     }
 
+    fn expired_before(&self) -> u64 {
+        let clock = |it| self.runs(it).then(|| self.origins.clock_ms(it));
+        let clocks: Vec<_> = (0..ORIGINS).map(clock).collect();
+        retention::expired_before(retention::trusted_now(&clocks), self.origins.max_age_ms)
+    }
+
     fn is_good(&self, origin: usize, piece: &Piece) -> bool {
-        let file = self.disks[origin].files.get(piece);
+        let file = self.origins.disks[origin].files.get(piece);
         file.is_some_and(|it| it.content == self.truth[piece].content)
     }
 
     /// Rule 2: a viewer asks the origins for a segment, one after the other.
     fn serve(&mut self, piece: &Piece) -> Result<(), String> {
-        let running: Vec<usize> = (0..ORIGINS).filter(|it| !self.disks[*it].is_down).collect();
+        let running: Vec<usize> = (0..ORIGINS)
+            .filter(|it| !self.origins.disks[*it].is_down)
+            .collect();
         let has_good_copy = running.iter().any(|it| self.is_good(*it, piece));
-        let served = running.iter().find_map(|it| self.disks[*it].read(piece));
+        let served = running
+            .iter()
+            .find_map(|it| self.origins.disks[*it].read(piece));
         match served {
             Some((content, _)) if content != self.truth[piece].content => {
                 Err(format!("a damaged copy of {piece} is served"))
@@ -161,16 +150,16 @@ impl World<'_> {
 
     /// Rule 3: an operator runs `selvage cluster wait`. Returns whether the cluster is ready.
     fn wait(&mut self) -> Result<bool, String> {
-        // A change of the row makes the origins look again.
-        let (before, mut reports) = (self.catalog.recording.revision(), Vec::new());
-        for (origin, name) in NAMES.into_iter().enumerate() {
-            reports.push((name, self.repair(origin, false)?));
-        }
-        if unsettled(&reports).is_some() || self.catalog.recording.revision() != before {
+        if !origins::wait(self)? {
             return Ok(false);
         }
+        let evicted_ms = [0, 1, 2].map(|it| Driver::new(self, it).health(0).evicted_before_ms);
         self.counts.ready += 1;
-        let held = self.disks.each_ref().map(|disk| disk.survey(self.now_ms));
+        let held = self
+            .origins
+            .disks
+            .each_ref()
+            .map(|disk| disk.survey(self.origins.now_ms));
         for piece in self.played() {
             let copies = held
                 .each_ref()
@@ -185,11 +174,10 @@ impl World<'_> {
                     copies[*origin].is_some_and(|it| it.condition == Condition::Verified);
                 is_marked
                     && (self.is_good(*origin, &piece)
-                        || self.disks[*origin].files[&piece].has_rotted)
+                        || self.origins.disks[*origin].files[&piece].has_rotted)
             };
             let verified = (0..ORIGINS).filter(is_verified).count();
-            let has_room =
-                |it: &usize| is_verified(it) || self.disks[*it].evicted_before_ms <= oldest_ms;
+            let has_room = |it: &usize| is_verified(it) || evicted_ms[*it] <= oldest_ms;
             if verified < COPIES.min((0..ORIGINS).filter(has_room).count()) {
                 return Err(format!(
                     "the cluster is ready with {verified} verified copies of {piece}"
@@ -218,64 +206,84 @@ impl World<'_> {
         }
         Ok(())
     }
+}
+
+impl Cluster for World<'_> {
+    fn origins(&self) -> &Origins {
+        &self.origins
+    }
+
+    fn origins_mut(&mut self) -> &mut Origins {
+        &mut self.origins
+    }
+
+    fn counts(&mut self) -> &mut Durable {
+        self.counts
+    }
 
     fn note(&self, what: std::fmt::Arguments<'_>) {
         if self.trace {
-            println!("{:>10} {what}", self.now_ms - START_MS);
-        }
-    }
-}
-
-impl Disk {
-    const fn takes_files(&self) -> bool {
-        !self.is_down && !self.is_read_only && !self.is_full
-    }
-
-    /// `checksum` is given if an origin vouches for the file.
-    fn put(&mut self, piece: Piece, content: Vec<u8>, stored_ms: u64, checksum: Option<u32>) {
-        self.writes += 1;
-        let stamp = self.writes;
-        let file = Stored {
-            content,
-            stamp,
-            stored_ms,
-            has_rotted: false,
-        };
-        self.files.insert(piece, file);
-        if let Some(checksum) = checksum {
-            self.note(&piece, Change::Verified { checksum, stamp });
+            println!("{:>10} {what}", self.origins.now_ms - START_MS);
         }
     }
 
-    fn note(&mut self, piece: &Piece, change: Change) {
-        if !self.is_read_only {
-            self.manifest.apply(piece, change);
+    fn runs(&self, origin: usize) -> bool {
+        !self.origins.disks[origin].is_down
+    }
+
+    fn reaches(&self, _: usize, to: usize) -> bool {
+        self.runs(to)
+    }
+
+    fn row(&self, _: usize) -> Row {
+        Row {
+            catalog: self.catalog.clone(),
+            version: self.version,
         }
     }
 
-    fn survey(&self, now_ms: u64) -> Vec<Held> {
-        let files = self.files.iter().map(|(piece, it)| File {
-            piece: *piece,
-            bytes: it.content.len() as u64,
-            stamp: it.stamp,
-            stored_ms: it.stored_ms,
-        });
-        self.manifest.survey(files.collect(), now_ms)
+    fn barrier(&mut self, _: usize) -> bool {
+        true
     }
 
-    /// A verified file with its checksum. The manifest gets the result.
-    fn read(&mut self, piece: &Piece) -> Option<(Vec<u8>, u32)> {
-        let file = self.files.get_mut(piece)?;
-        file.has_rotted &= self.is_read_only;
-        let verified = seal::verify(piece, &file.content, || self.manifest.checksum(piece));
-        let (stamp, content) = (file.stamp, file.content.clone());
-        let result = match verified {
-            Ok(checksum) => Change::Verified { checksum, stamp },
-            Err(_) => Change::Damaged { stamp },
-        };
-        if self.manifest.is_changed_by(piece, result) {
-            self.note(piece, result);
+    fn write(&mut self, _: usize, version: LogIndex, row: Option<Recording>) -> Option<bool> {
+        if version != self.version {
+            return Some(false);
         }
-        Some((content, verified.ok()?))
+        let before = self.catalog.replacing(self.origins.pieces());
+        (self.catalog.recording, self.version.0) = (row.unwrap_or_default(), version.0 + 1);
+        // A publish of this log that no origin had noted replaces the recording only now.
+        let after = self.catalog.replacing(self.origins.pieces());
+        if before
+            .iter()
+            .any(|it| self.truth[it].log == THIS && !after.contains(it))
+        {
+            self.end(|truth| truth.log != THIS);
+        }
+        Some(true)
+    }
+
+    /// Rule 1.
+    fn check_removal(&self, origin: usize, piece: &Piece, cause: Cause) -> Result<(), String> {
+        let truth = &self.truth[piece];
+        let (age_ms, max_age_ms) = (
+            self.origins.now_ms - truth.arrived_ms,
+            self.origins.max_age_ms,
+        );
+        // A copy of a neighbour's segment in another folder is ours.
+        let is_copy =
+            truth.log == NEIGHBOUR && (origin != 0 || self.origins.disks[0].manifest.has(piece));
+        match cause {
+            Cause::Verdict if !truth.is_ended && !is_copy => Err(format!(
+                "{piece} is removed, although no entry of this log has ended it"
+            )),
+            Cause::Age if max_age_ms == 0 || age_ms < max_age_ms => {
+                Err(format!("{piece} expires at an age of {age_ms} ms"))
+            }
+            Cause::Space { is_over: false } => {
+                Err(format!("{piece} is evicted from a disk with room"))
+            }
+            Cause::Verdict | Cause::Age | Cause::Space { .. } => Ok(()),
+        }
     }
 }

@@ -1,20 +1,22 @@
 //! One stream is published again and again, from edges with different clocks, and recorded by the origin that carries it.
+//! Origins lag behind the Raft log, and some passes of their repair take many ticks.
 
+mod operator;
 mod publish;
-mod stores;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use ledger::tables::{self, Write};
 use ledger::{Command, Ledger};
 use model::{Epoch, LogIndex, Position, RecordMode, StreamKey, VhostName};
+use recording::repair::pass::Row;
 use recording::{Catalog, Piece, Recording, Timeline};
 
 use self::publish::Publish;
-use self::stores::Origin;
 use super::Durable;
 use super::log::{Fault, Log, ORIGINS};
+use super::origins::{COPIES, Cause, Cluster, Driver, Origins, RESCAN_MS};
 use crate::dice::Dice;
 
 /// The time between two frames.
@@ -25,9 +27,10 @@ const STREAM: &str = "live/_definst_/a";
 struct World<'a> {
     dice: Dice,
     now: Duration,
-    key: StreamKey,
     log: Log,
-    origins: [Origin; ORIGINS],
+    origins: Origins,
+    /// The video frames of each segment.
+    frames: BTreeMap<Piece, Vec<Position>>,
     publish: Option<Publish>,
     /// The video frames that the recording must have, in order.
     expected: Vec<Position>,
@@ -45,12 +48,13 @@ pub(super) fn run(
     trace: bool,
     counts: &mut Durable,
 ) -> Result<(), String> {
+    let key = StreamKey::at_path(VhostName::default_vhost(), STREAM).unwrap();
     let mut world = World {
+        origins: Origins::new(key, &dice),
         dice,
         now: Duration::ZERO,
-        key: StreamKey::at_path(VhostName::default_vhost(), STREAM).unwrap(),
         log: Log::default(),
-        origins: Default::default(),
+        frames: BTreeMap::new(),
         publish: None,
         expected: Vec::new(),
         deleted: BTreeSet::new(),
@@ -69,7 +73,7 @@ pub(super) fn run(
 impl World<'_> {
     fn play(&mut self, trouble: Duration) -> Result<(), String> {
         while self.now < trouble {
-            self.disturb();
+            self.disturb()?;
             self.tick();
             if self.dice.in_thousand(100) {
                 self.played()?;
@@ -79,15 +83,18 @@ impl World<'_> {
         self.tick();
         self.unpublish();
         for _ in 0..3 {
+            self.origins.now_ms += RESCAN_MS;
             for origin in 0..ORIGINS {
-                self.begin_repair(origin);
-                self.end_repair(origin);
+                self.log.barrier(origin);
+                let mut driver = Driver::new(self, origin);
+                driver.finish_slow_work()?;
+                driver.repair()?;
             }
         }
         self.judge()
     }
 
-    fn disturb(&mut self) {
+    fn disturb(&mut self) -> Result<(), String> {
         let origin = self.dice.below(ORIGINS);
         match self.dice.below(100) {
             0..5 => {
@@ -102,20 +109,22 @@ impl World<'_> {
             }
             5..8 => self.log.faults = Default::default(),
             8..10 => self.kill(origin),
-            10..13 => self.replace_disk(origin),
+            10..13 => self.replace_disk(origin)?,
             13..16 => self.move_to(origin),
             16..18 => self.restart_publish(),
             18..21 => self.unpublish(),
             21..40 if self.publish.is_none() => self.start_publish(origin),
-            40 => self.delete(origin),
-            41..70 => self.begin_repair(origin),
-            70..90 => self.end_repair(origin),
+            40 => self.delete(origin)?,
+            41..70 => Driver::dawdle(self, 1_000)?,
+            70..90 => Driver::new(self, origin).repair()?,
             _ => {}
         }
+        Ok(())
     }
 
     fn tick(&mut self) {
         self.now += TICK;
+        self.origins.now_ms += TICK.as_millis() as u64;
         for origin in 0..ORIGINS {
             while self.dice.in_thousand(700) && self.log.apply_next(origin).is_some() {}
         }
@@ -131,12 +140,12 @@ impl World<'_> {
         Epoch(self.log.commit(&Command::Tables(entry)).index.0)
     }
 
-    fn row(&self, ledger: &Ledger) -> (Catalog, LogIndex) {
+    fn catalog(&self, ledger: &Ledger) -> (Catalog, LogIndex) {
         let found = ledger.tables().get::<Recording>(STREAM);
         let catalog = Catalog {
             recording: found.row.unwrap_or_default(),
             since: Epoch(ledger.tables().enabled().unwrap().0),
-            bound: ledger.epoch_bound(&self.key),
+            bound: ledger.epoch_bound(&self.origins.key),
             last: Epoch(0),
             start: recording::LogStart::default(),
             ..Catalog::default()
@@ -145,41 +154,27 @@ impl World<'_> {
     }
 
     /// An origin changes the row as it knows it. Returns whether it has learned that the change is committed.
-    fn update(&mut self, origin: usize, change: &dyn Fn(&mut Catalog, LogIndex)) -> bool {
-        while self.log.faults[origin].is_heard() {
-            let (mut catalog, version) = self.row(&self.log.ledgers[origin]);
-            let before = catalog.clone();
-            change(&mut catalog, version);
-            if catalog.recording == before.recording {
+    fn update(&mut self, origin: usize, change: &dyn Fn(&mut Catalog)) -> bool {
+        loop {
+            let (mut catalog, version) = self.catalog(&self.log.ledgers[origin]);
+            let before = catalog.recording.clone();
+            change(&mut catalog);
+            if catalog.recording == before {
                 return true;
             }
-            let write = Some(Write::new(STREAM, version, Some(&catalog.recording)));
-            let is_current = self.row(&self.log.head).1 == version;
-            self.log
-                .commit(&Command::Tables(tables::Entry { number: 0, write }));
-            if !self.log.barrier(origin) {
-                return false;
-            }
-            if is_current {
-                return true;
+            match self.write(origin, version, Some(catalog.recording)) {
+                Some(false) => {}
+                written => return written.is_some(),
             }
         }
-        false
     }
 
     /// The video frames that a player gets who reaches all origins.
     fn played(&self) -> Result<Vec<Position>, String> {
-        let all = self
-            .origins
-            .iter()
-            .flat_map(|origin| origin.folder.keys().copied());
-        let timeline = Timeline::of(&self.row(&self.log.head).0, all);
+        let timeline = Timeline::of(&self.catalog(&self.log.head).0, self.origins.pieces());
         let mut played = Vec::new();
         for entry in timeline.entries() {
-            let mut folders = self.origins.iter();
-            let frames = folders
-                .find_map(|origin| origin.folder.get(&entry.piece))
-                .unwrap();
+            let frames = &self.frames[&entry.piece];
             played.extend(frames.iter().filter(|frame| frame.seq >= entry.from));
         }
         match played.iter().find(|frame| self.deleted.contains(frame)) {
@@ -204,12 +199,8 @@ impl World<'_> {
                 "frame {same} of the recording is {got:?} instead of {due:?}"
             ));
         }
-        let catalog = self.row(&self.log.head).0;
-        let all: Vec<Piece> = self
-            .origins
-            .iter()
-            .flat_map(|it| it.folder.keys().copied())
-            .collect();
+        let catalog = self.catalog(&self.log.head).0;
+        let all: Vec<Piece> = self.origins.pieces().collect();
         if let Some(piece) = catalog.garbage(all.clone()).first() {
             return Err(format!(
                 "{piece} is deleted or replaced, but stays on a disk"
@@ -217,7 +208,7 @@ impl World<'_> {
         }
         let timeline = Timeline::of(&catalog, all.clone());
         for entry in timeline.entries() {
-            if all.iter().filter(|piece| **piece == entry.piece).count() < stores::COPIES {
+            if all.iter().filter(|piece| **piece == entry.piece).count() < COPIES {
                 return Err(format!("{} has too few copies", entry.piece));
             }
         }
@@ -237,10 +228,62 @@ impl World<'_> {
             self.expected.clear();
         }
     }
+}
+
+impl Cluster for World<'_> {
+    fn origins(&self) -> &Origins {
+        &self.origins
+    }
+
+    fn origins_mut(&mut self) -> &mut Origins {
+        &mut self.origins
+    }
+
+    fn counts(&mut self) -> &mut Durable {
+        self.counts
+    }
 
     fn note(&self, what: std::fmt::Arguments<'_>) {
         if self.trace {
             println!("{:>8?} {what}", self.now);
+        }
+    }
+
+    fn runs(&self, origin: usize) -> bool {
+        self.log.faults[origin] != Fault::Paused
+    }
+
+    fn reaches(&self, from: usize, to: usize) -> bool {
+        from == to || [from, to].map(|it| self.log.faults[it]) == [Fault::None; 2]
+    }
+
+    fn row(&self, origin: usize) -> Row {
+        let (catalog, version) = self.catalog(&self.log.ledgers[origin]);
+        Row { catalog, version }
+    }
+
+    fn barrier(&mut self, origin: usize) -> bool {
+        self.log.barrier(origin)
+    }
+
+    fn write(&mut self, origin: usize, version: LogIndex, row: Option<Recording>) -> Option<bool> {
+        if !self.log.faults[origin].is_heard() {
+            return None;
+        }
+        let is_current = self.catalog(&self.log.head).1 == version;
+        let write = Some(Write::new(STREAM, version, row.as_ref()));
+        self.log
+            .commit(&Command::Tables(tables::Entry { number: 0, write }));
+        self.log.barrier(origin).then_some(is_current)
+    }
+
+    fn check_removal(&self, origin: usize, piece: &Piece, _: Cause) -> Result<(), String> {
+        let own = self.origins.disks[origin].files.keys().copied();
+        match self.catalog(&self.log.head).0.kept(own).contains(piece) {
+            true => Err(format!(
+                "{piece} is removed, although the Raft log's row plays it"
+            )),
+            false => Ok(()),
         }
     }
 }

@@ -2,14 +2,13 @@
 
 use std::time::Duration;
 
-use fabric::v1::inventory_query::Before;
 use model::StreamKey;
+use recording::repair::pass::{Before, Listing};
 use recording::{ImportRefusal, ImportStep, Piece, Timeline};
 use tonic::Status;
 use tracing::info;
 
 use super::Repair;
-use super::stream::Gathered;
 use crate::Elsewhere;
 use crate::catalog::{self, Row};
 use origin_raft::not_enabled;
@@ -37,8 +36,8 @@ impl Repair {
         let gathered =
             tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
         let gathered = gathered.ok().and_then(Result::ok);
-        let pieces = || gathered.iter().flat_map(Gathered::pieces);
-        let is_all = gathered.as_ref().is_some_and(Gathered::has_all_folders);
+        let pieces = || gathered.iter().flat_map(Listing::pieces);
+        let is_all = gathered.as_ref().is_some_and(Listing::has_all_folders);
         if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
             let why = "the object store does not answer, and may have this recording: try again";
             return Err(Status::unavailable(why));

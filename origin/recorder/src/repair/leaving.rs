@@ -4,16 +4,16 @@ use std::time::{Duration, Instant};
 
 use fabric::pieces::MOVING;
 use fabric::v1::Evacuated;
-use fabric::v1::inventory_query::Before;
 use futures_util::future::join_all;
-use model::StreamKey;
+use recording::repair::Pass;
+use recording::repair::pass::Before;
+use recording::repair::schedule::RETRY_AFTER;
+use recording::repair::schedule::sweep::Depth;
 use recording::{Recording, Timeline};
 use tonic::Status;
 use tracing::info;
 
-use super::stream::Gathered;
-use super::sweep::Depth;
-use super::{RETRY_EVERY, Repair};
+use super::Repair;
 use crate::catalog::{self, stream_named};
 use crate::stores::Peer;
 
@@ -106,7 +106,7 @@ impl Repair {
                 continue;
             };
             let mut gathered = self.gather(&key, &row, Before::Nothing).await?;
-            gathered.leave_out(|peer| origins.iter().any(|it| it.node == peer.node));
+            gathered.leave_out(&Vec::from_iter(origins.iter().map(|it| it.node.0.get())));
             let found_ms = Timeline::of(&row.catalog, gathered.pieces()).duration_ms();
             if row
                 .catalog
@@ -129,19 +129,19 @@ impl Repair {
     /// This origin is among `nodes`, which leave. Returns how far it has moved its recordings.
     pub fn evacuate(&self, mut nodes: Vec<u64>) -> Evacuated {
         nodes.sort_unstable();
-        let mut state = self.0.state.lock();
+        let mut state = self.0.leaving.lock();
         let is_same = |it: &&mut Leaving| it.nodes == nodes && it.asked.elapsed() < LEAVING_FOR;
-        if let Some(leaving) = state.leaving.as_mut().filter(is_same) {
+        if let Some(leaving) = state.as_mut().filter(is_same) {
             leaving.asked = Instant::now();
             let progress = leaving.progress;
             if progress.stuck > 0 {
                 // The operator removes the cause, and begins again.
-                state.leaving = None;
+                *state = None;
             }
             return progress;
         }
         let attempt = node::random::nonzero();
-        state.leaving = Some(Leaving {
+        *state = Some(Leaving {
             nodes: nodes.clone(),
             asked: Instant::now(),
             attempt,
@@ -153,11 +153,8 @@ impl Repair {
 
     /// The origins that are about to be removed, if this one is among them. New segments need a copy elsewhere then.
     pub fn leaving(&self) -> Vec<u64> {
-        let state = self.0.state.lock();
-        let leaving = state
-            .leaving
-            .as_ref()
-            .filter(|it| it.asked.elapsed() < LEAVING_FOR);
+        let state = self.0.leaving.lock();
+        let leaving = state.as_ref().filter(|it| it.asked.elapsed() < LEAVING_FOR);
         leaving.map(|it| it.nodes.clone()).unwrap_or_default()
     }
 
@@ -168,9 +165,8 @@ impl Repair {
                 .move_streams(&nodes, std::mem::replace(&mut depth, Depth::Changed))
                 .await;
             if let Ok((copies, stuck)) = moved {
-                let mut state = self.0.state.lock();
-                let Some(leaving) = state.leaving.as_mut().filter(|it| it.attempt == attempt)
-                else {
+                let mut state = self.0.leaving.lock();
+                let Some(leaving) = state.as_mut().filter(|it| it.attempt == attempt) else {
                     return;
                 };
                 // Only a round without progress shows that the rest is stuck.
@@ -182,7 +178,7 @@ impl Repair {
                     return;
                 }
             } else {
-                tokio::time::sleep(RETRY_EVERY).await;
+                tokio::time::sleep(RETRY_AFTER).await;
             }
         }
     }
@@ -195,8 +191,9 @@ impl Repair {
             if self.leaving() != nodes {
                 return Err(Status::cancelled("the removal was given up"));
             }
-            let (moved, stranded) = self.move_stream(&key, nodes).await?;
-            (copies, stuck) = (copies + moved, stuck + stranded - moved);
+            let pass = Pass::evacuate(self.pass_setup(&key), nodes.to_vec());
+            let (made, missing) = self.drive(pass).await?.copies();
+            (copies, stuck) = (copies + made, stuck + missing);
         }
         if copies > 0 {
             info!(
@@ -205,29 +202,5 @@ impl Repair {
             );
         }
         Ok((copies, stuck))
-    }
-
-    /// Returns how many segments were copied, and how many needed that.
-    async fn move_stream(&self, key: &StreamKey, nodes: &[u64]) -> Result<(u64, u64), Status> {
-        let raft = &self.0.setup.raft;
-        let Some(row) = catalog::read(raft, key).await? else {
-            return Ok((0, 0));
-        };
-        let mut gathered = self.gather(key, &row, Before::Verify).await?;
-        gathered.leave_out(|peer| nodes.contains(&peer.node.0.get()));
-        gathered.own = self.inventory(key, Before::Nothing).await?;
-        let stranded = gathered.survey((key, &row.catalog), raft.name(), |it| it.stranded());
-        Ok((
-            self.send(key, &stranded, &gathered.peers).await,
-            stranded.len() as u64,
-        ))
-    }
-}
-
-impl Gathered {
-    fn leave_out(&mut self, is_left_out: impl Fn(&Peer) -> bool) {
-        let all = self.peers.drain(..).zip(self.folders.drain(..));
-        let (peers, folders) = all.filter(|(peer, _)| !is_left_out(peer)).unzip();
-        (self.peers, self.folders) = (peers, folders);
     }
 }

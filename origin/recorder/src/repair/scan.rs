@@ -5,10 +5,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use ledger::tables::Schema;
+use model::StreamKey;
+use recording::Piece;
+use recording::repair::Pass;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::Repair;
+use super::{Repair, bucket_error};
 use crate::bucket::{Bucket, Scan};
 use crate::catalog::{self, WRITES};
 
@@ -113,29 +116,19 @@ impl Repair {
     }
 
     async fn scan(&self, bucket: &Bucket) -> Result<usize, Status> {
-        let failed = |error: std::io::Error| Status::unavailable(error.to_string());
         catalog::note_start(&self.0.setup.raft).await?;
-        let log = self.bucket_logs(bucket).await?.own;
+        self.bucket_logs(bucket).await?;
         let (mut scan, mut count) = (Scan::default(), 0);
-        while let Some(found) = bucket.scan(&mut scan).await.map_err(failed)? {
+        while let Some(found) = bucket.scan(&mut scan).await.map_err(bucket_error)? {
             for batch in found.chunks(WRITES) {
-                let adopted = batch.iter().map(|(key, pieces)| {
-                    node::task::boxed(async move {
-                        let row = catalog::adopt(&self.0.setup.raft, key, pieces).await?;
-                        let kept = row.catalog.kept(pieces.iter().copied());
-                        bucket.claim(key, log, &kept).await.map_err(failed)?;
-                        if kept.len() < pieces.len() || !row.catalog.replacing(kept).is_empty() {
-                            self.check(key);
-                        }
-                        let indexed = bucket.index(key, &row.catalog.recording, pieces).await;
-                        indexed.map_err(failed)
-                    })
-                });
-                let adopted: Vec<_> = adopted.collect();
-                join_all(adopted)
+                let take_over = |(key, pieces): &(StreamKey, Vec<Piece>)| {
+                    self.drive(Pass::take_over(self.pass_setup(key), pieces.clone()))
+                };
+                let passes: Vec<_> = batch.iter().map(take_over).collect();
+                join_all(passes)
                     .await
                     .into_iter()
-                    .collect::<Result<(), Status>>()?;
+                    .try_for_each(|it| it.map(drop))?;
             }
             count += found.len();
         }

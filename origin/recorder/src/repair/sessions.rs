@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use api::Error;
 use api::recordings::incomplete;
-use fabric::v1::inventory_query::Before;
 use model::{LogIndex, StreamKey};
+use recording::repair::pass::Before;
 use recording::sessions::{Grouping, Inventory, NoSession, Selector};
 use recording::{Piece, Timeline};
 use tracing::info;

@@ -6,8 +6,9 @@ use model::{Epoch, MediaTime, RecordMode};
 use recording::seal::{Provenance, Seal};
 use recording::{Finished, Piece};
 
-use super::{Disk, HOUR_MS, NEIGHBOUR, OTHER, THIS, Truth, World};
+use super::{HOUR_MS, OTHER, Truth, World};
 use crate::durable::log::ORIGINS;
+use crate::durable::origins::{Cluster as _, Disk, Driver, NEIGHBOUR, THIS};
 
 const SEGMENT_MS: u64 = 6_000;
 
@@ -28,7 +29,7 @@ impl World<'_> {
             19..27 => self.damage(origin),
             27..32 => self.break_disk(origin),
             32..40 => {
-                for disk in &mut self.disks {
+                for disk in &mut self.origins.disks {
                     (disk.is_down, disk.is_read_only, disk.is_full) = (false, false, false);
                 }
             }
@@ -37,14 +38,18 @@ impl World<'_> {
                 self.note(format_args!(
                     "the clock of origin-{origin} is {ahead_ms} ms ahead"
                 ));
-                for (number, disk) in self.disks.iter_mut().enumerate() {
+                for (number, disk) in self.origins.disks.iter_mut().enumerate() {
                     disk.ahead_ms = if number == origin { ahead_ms } else { 0 };
                 }
             }
             42..54 => {
                 if self.wait()? && self.dice.in_thousand(300) {
                     self.note(format_args!("origin-{origin} gets an empty disk"));
-                    self.disks[origin] = Disk::default();
+                    self.origins.disks[origin] = Disk {
+                        is_shared: origin == 0,
+                        ..Disk::default()
+                    };
+                    self.origins.restart(origin);
                 }
             }
             54..62 => {
@@ -54,12 +59,10 @@ impl World<'_> {
                     self.serve(&piece)?;
                 }
             }
-            62..68 => self.retain(origin)?,
-            68..78 => {
-                let is_whole = self.dice.in_thousand(300);
-                self.scrub(origin, is_whole);
-            }
-            _ => drop(self.repair(origin, true)?),
+            62..68 => Driver::new(self, origin).retain()?,
+            68..78 if self.dice.in_thousand(300) => Driver::new(self, origin).scrub()?,
+            68..78 => Driver::new(self, origin).verify_new_files()?,
+            _ => Driver::new(self, origin).repair()?,
         }
         Ok(())
     }
@@ -93,7 +96,7 @@ impl World<'_> {
             };
             let finished = Finished { piece, data };
             match sealed_by {
-                Some(log) => finished.sealed(Provenance::new(log, &self.key)),
+                Some(log) => finished.sealed(Provenance::new(log, &self.origins.key)),
                 None => finished,
             }
         });
@@ -104,7 +107,7 @@ impl World<'_> {
         let truth = Truth {
             log,
             content: finished.data.concat(),
-            arrived_ms: self.now_ms,
+            arrived_ms: self.origins.now_ms,
             is_ended: false,
         };
         self.truth.insert(finished.piece, truth);
@@ -112,11 +115,11 @@ impl World<'_> {
     }
 
     fn record(&mut self, origin: usize) {
-        if !self.disks[origin].takes_files() {
+        if !self.origins.disks[origin].takes_files() {
             return;
         }
         // If the clocks of the edge and of the origin are both behind, nothing knows the time.
-        let ahead_ms = self.disks[origin].ahead_ms;
+        let ahead_ms = self.origins.disks[origin].ahead_ms;
         let is_wrong = ahead_ms >= 0 && self.dice.in_thousand(300);
         let edge_ms = if is_wrong { self.wrong_clock() } else { 0 };
         self.catalog.bound.0 += 1;
@@ -124,7 +127,7 @@ impl World<'_> {
         self.catalog.last = epoch;
         let segments = self.session(
             epoch,
-            self.now_ms.saturating_add_signed(edge_ms),
+            self.origins.now_ms.saturating_add_signed(edge_ms),
             Some(THIS),
         );
         if segments[0].piece.mode == RecordMode::Replace {
@@ -137,10 +140,11 @@ impl World<'_> {
                 "origin-{origin} records {piece}, noted: {is_noted}"
             ));
             let checksum = Seal::read(&content).map(|seal| seal.checksum);
-            let stored_ms = self.now_ms.saturating_add_signed(ahead_ms);
-            self.disks[origin].put(piece, content, stored_ms, checksum);
+            let stored_ms = self.origins.now_ms.saturating_add_signed(ahead_ms);
+            self.origins.disks[origin].put(piece, content, stored_ms, checksum);
             if is_noted {
                 self.catalog.note_stored(&piece);
+                self.version.0 += 1;
             }
         }
     }
@@ -154,7 +158,7 @@ impl World<'_> {
 
     /// Another log has recorded a session of the same name. Its epoch may be one of ours.
     fn copy_in(&mut self, origin: usize, log: u64) {
-        if !self.disks[origin].takes_files() {
+        if !self.origins.disks[origin].takes_files() {
             return;
         }
         let epoch = Epoch(3 + self.dice.draw() % (self.catalog.bound.0 + 20));
@@ -164,33 +168,32 @@ impl World<'_> {
             0
         };
         let sealed_by = Some(log).filter(|_| log == NEIGHBOUR || self.dice.in_thousand(500));
-        for finished in self.session(epoch, self.now_ms - age_ms, sealed_by) {
+        for finished in self.session(epoch, self.origins.now_ms - age_ms, sealed_by) {
             let content = self.arrive(&finished, log);
             self.note(format_args!(
                 "origin-{origin} gets {} of {sealed_by:?}",
                 finished.piece
             ));
-            self.disks[origin].put(finished.piece, content, self.now_ms, None);
+            self.origins.disks[origin].put(finished.piece, content, self.origins.now_ms, None);
         }
     }
 
     fn delete(&mut self) -> Result<(), String> {
         for origin in 0..ORIGINS {
-            self.repair(origin, false)?;
+            Driver::new(self, origin).count()?;
         }
         self.note(format_args!("the recording is deleted"));
         let origin = self.dice.below(ORIGINS);
-        let now_ms = self
-            .now_ms
-            .saturating_add_signed(self.disks[origin].ahead_ms);
+        let now_ms = self.origins.clock_ms(origin);
         self.catalog.delete(None, 0..0, now_ms);
+        self.version.0 += 1;
         self.counts.deletions += 1;
         self.end(|_| true);
         Ok(())
     }
 
     fn damage(&mut self, origin: usize) {
-        let disk = &mut self.disks[origin];
+        let disk = &mut self.origins.disks[origin];
         // Damage to a file without a seal cannot be found before its checksum is known.
         let has_checksum = |piece: &Piece| {
             Seal::read(&self.truth[piece].content).is_some()
@@ -232,12 +235,15 @@ impl World<'_> {
     }
 
     fn break_disk(&mut self, origin: usize) {
-        let (disk, kind) = (&mut self.disks[origin], self.dice.below(4));
+        let (disk, kind) = (&mut self.origins.disks[origin], self.dice.below(4));
         match kind {
             0 => disk.is_down = true,
             1 => disk.is_read_only = true,
             2 => disk.is_full = true,
-            _ => disk.max_size = SMALL_DISK - disk.max_size,
+            _ => {
+                disk.max_size = SMALL_DISK - disk.max_size;
+                self.origins.restart(origin);
+            }
         }
         self.note(format_args!(
             "the disk of origin-{origin} breaks in way {kind}"

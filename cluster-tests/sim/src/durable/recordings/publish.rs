@@ -2,11 +2,15 @@
 
 use bytes::Bytes;
 use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, RecordMode, Sequenced, Slot};
+use recording::repair::pass::Work;
+use recording::repair::preference;
+use recording::seal::Provenance;
 use recording::{Finished, Session, Writer};
 use segment::Cutter;
 
 use super::{TICK, World};
 use crate::durable::log::{Fault, ORIGINS};
+use crate::durable::origins::{Cluster as _, NAMES, THIS};
 
 /// Frames from one key frame to the next.
 const KEY_EVERY: u64 = 4;
@@ -99,7 +103,7 @@ impl World<'_> {
         }
         let publish = self.publish.as_mut().unwrap();
         if let Some(last) = publish.writer.end() {
-            self.store(&last);
+            self.store(last);
         }
         true
     }
@@ -114,7 +118,7 @@ impl World<'_> {
         }
         let (open, last) = (publish.open, publish.writer.end());
         if let Some(last) = last.filter(|_| self.dice.in_thousand(500)) {
-            self.store(&last);
+            self.store(last);
         }
         self.note(format_args!("the stream moves to origin-{origin}"));
         let publish = self.publish.as_mut().unwrap();
@@ -173,24 +177,35 @@ impl World<'_> {
         let publish = self.publish.as_mut().unwrap();
         if let Some(finished) = publish.writer.push(item, 0) {
             publish.open = finished.piece.next;
-            self.store(&finished);
+            self.store(finished);
         }
     }
 
-    fn store(&mut self, Finished { piece, .. }: &Finished) {
+    /// The carrier stores a segment, copies it to one other origin, and notes it in the row.
+    fn store(&mut self, finished: Finished) {
+        let key = self.origins.key.clone();
+        let Finished { piece, data } = finished.sealed(Provenance::new(THIS, &key));
         let publish = self.publish.as_ref().unwrap();
         let sent = &publish.sent[piece.first as usize..piece.next as usize];
         let video = sent.iter().filter(|item| item.frame.class != Class::Cut);
         let frames: Vec<Position> = video.map(|item| item.at).collect();
         let (carrier, replaces) = (publish.carrier, publish.session().replaces);
         self.note(format_args!("origin-{carrier} stores {piece}"));
-        self.origins[carrier].folder.insert(*piece, frames);
-        self.copy_new(carrier, piece);
-        self.update(carrier, &|catalog, _| {
+        self.frames.insert(piece, frames);
+        let others = (0..ORIGINS).filter(|it| *it != carrier && self.reaches(carrier, *it));
+        let other = others.min_by_key(|it| preference(&key, NAMES[*it]));
+        for origin in other.into_iter().chain([carrier]) {
+            let now_ms = self.origins.now_ms;
+            assert!(self.origins.disks[origin].put_copy(piece, data.concat(), now_ms));
+        }
+        let is_noted = self.update(carrier, &|catalog| {
             if let Some(began) = replaces {
                 catalog.note_replaced(began);
             }
-            catalog.note_stored(piece);
+            catalog.note_stored(&piece);
         });
+        if other.is_none() || !is_noted {
+            self.origins.schedules[carrier].queue(&key, Work::Count);
+        }
     }
 }

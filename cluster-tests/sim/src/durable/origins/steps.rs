@@ -1,0 +1,232 @@
+//! Carries out the steps of a [`Pass`] on the simulated disks and the simulated Raft log.
+
+use std::time::Duration;
+
+use recording::manifest::{Change, Held};
+use recording::repair::pass::{Answer, Before, Event, Inventory, Place, Setup, Step, Work};
+use recording::repair::{Fault, Pass};
+use recording::{Evidence, Owner, Piece};
+
+use super::{Cause, Disk, Driver, START_MS, THIS};
+use crate::durable::log::ORIGINS;
+
+/// The result of a step, unless the step has broken a rule.
+type Checked<T> = Result<Result<T, Fault>, String>;
+
+impl Driver<'_> {
+    pub(super) fn setup(&self) -> Setup {
+        Setup {
+            key: self.key(),
+            has_bucket: false,
+            // Only the object store needs these two.
+            leads: false,
+            left_in_bucket: Default::default(),
+            max_age: Duration::from_millis(self.world.origins().max_age_ms),
+        }
+    }
+
+    /// Does all steps of a pass at once. Returns why the pass has failed.
+    pub(super) fn drive(&mut self, pass: &mut Pass) -> Result<Option<Fault>, String> {
+        let mut fault = None;
+        while self.step(pass, &mut fault)? {}
+        Ok(fault)
+    }
+
+    /// Returns false if the pass is over.
+    pub(super) fn step(
+        &mut self,
+        pass: &mut Pass,
+        failure: &mut Option<Fault>,
+    ) -> Result<bool, String> {
+        let (step, origin) = (pass.poll_step(), self.origin);
+        while let Some(event) = pass.poll_event() {
+            self.schedule().handle_event(pass.key(), &event);
+            match event {
+                Event::Restored(copies) => self.world.counts().repaired += copies,
+                Event::Adopted(segments) => self.world.counts().adopted += segments as u64,
+                _ => {}
+            }
+        }
+        let Some(step) = step else {
+            return Ok(false);
+        };
+        self.world.note(format_args!("origin-{origin}: {step:?}"));
+        match self.carry_out(step)? {
+            Ok(answer) => pass.handle_answer(answer),
+            Err(fault) if pass.handle_failure(fault) => *failure = Some(fault),
+            Err(_) => {}
+        }
+        Ok(true)
+    }
+
+    fn carry_out(&mut self, step: Step) -> Checked<Answer> {
+        let (key, origin, done) = (self.key(), self.origin, |()| Answer::Done);
+        Ok(match step {
+            Step::Barrier => self.barrier().map(done),
+            Step::ReadRow => Ok(Answer::Row(Some(self.world.row(origin)))),
+            Step::WriteRow { version, recording } => {
+                match self.world.write(origin, version, recording) {
+                    Some(true) => Ok(Answer::Done),
+                    Some(false) => Ok(Answer::Conflict),
+                    None => Err(Fault::Cluster),
+                }
+            }
+            Step::ReadMembers => Ok(Answer::Members(self.members(0))),
+            Step::ListFolders(before) => {
+                let others = self.ask_others(before)?;
+                self.inventory(before)?
+                    .map(|own| Answer::Folders { others, own })
+            }
+            Step::TidyOthers => match self.ask_others(Before::Tidy)?.contains(&None) {
+                true => Err(Fault::Cluster),
+                false => Ok(Answer::Done),
+            },
+            Step::Survey => Ok(Answer::Survey(self.survey())),
+            Step::List(Place::Folder) => {
+                Ok(Answer::Listed(self.disk().files.keys().copied().collect()))
+            }
+            Step::ReadOwner(Place::Folder, piece) => Ok(Answer::Owner(Owner::of(
+                self.disk().sealed_by(&key, &piece),
+                THIS,
+                &[],
+            ))),
+            Step::ClaimFiles(pieces) => {
+                let is_ours = |disk: &Disk, it: &Piece| {
+                    disk.files.contains_key(it) && disk.owner(&key, it) != Owner::Neighbour
+                };
+                let claimed = self.note_all(&pieces, Change::Claimed, is_ours);
+                claimed.map(|()| Answer::Survey(self.survey()))
+            }
+            Step::Forget(pieces) => {
+                let is_gone = |disk: &Disk, it: &Piece| !disk.files.contains_key(it);
+                self.note_all(&pieces, Change::Removed, is_gone).map(done)
+            }
+            Step::Fetch(held, from) => self
+                .fetch(&held, from as usize - 1)
+                .ok_or(Fault::Cluster)
+                .map(done),
+            Step::ReadFile(piece) if !self.disk().files.contains_key(&piece) => Err(Fault::Cluster),
+            Step::ReadFile(piece) => {
+                Ok(Answer::File(self.disk().read(&piece).map(|it| it.0.into())))
+            }
+            Step::Send(held, to, file) => {
+                let to = self.reach(to as usize - 1);
+                to.and_then(|mut it| it.receive(&held, file.into()))
+                    .ok_or(Fault::Cluster)
+                    .map(done)
+            }
+            Step::ReadEvidence(Place::Folder, pieces) => {
+                let disk = self.disk();
+                let evidence = |piece| Evidence {
+                    owner: disk.owner(&key, &piece),
+                    is_claimed: disk.manifest.has(&piece),
+                    claims_since_ms: START_MS,
+                    may_be_shared: false,
+                };
+                Ok(Answer::Evidence(
+                    pieces.into_iter().map(|it| (it, evidence(it))).collect(),
+                ))
+            }
+            Step::Discard(Place::Folder, pieces) => {
+                self.remove(&pieces, Cause::Verdict)?.map(Answer::Removed)
+            }
+            Step::Verify(piece) => {
+                let disk = self.disk();
+                let is_whole = !disk.files.contains_key(&piece) || disk.read(&piece).is_some();
+                let took = Duration::ZERO;
+                Ok(Answer::Verified { is_whole, took })
+            }
+            Step::Pause(_) => Ok(Answer::Done),
+            other => return Err(format!("{other:?} in a cluster without an object store")),
+        })
+    }
+
+    fn inventory(&mut self, before: Before) -> Checked<Vec<Held>> {
+        let mut pass = Pass::inventory(self.setup(), before);
+        let fault = self.drive(&mut pass)?;
+        Ok(fault.map_or(Ok(pass.into_listing().own), Err))
+    }
+
+    fn ask_others(&mut self, before: Before) -> Result<Vec<Option<Inventory>>, String> {
+        let origin = self.origin;
+        let ask = |other| {
+            let answer = self
+                .reach(other)
+                .map(|mut it| it.inventory(before))
+                .transpose()?;
+            Ok(answer.and_then(Result::ok).map(|it| Inventory::of(&it)))
+        };
+        (0..ORIGINS).filter(|it| *it != origin).map(ask).collect()
+    }
+
+    fn fetch(&mut self, held: &Held, from: usize) -> Option<()> {
+        let (content, _) = self.reach(from)?.disk().read(&held.piece)?;
+        let stored_ms = held.stored_ms.max(held.piece.wall_ms);
+        self.disk()
+            .put_copy(held.piece, content, stored_ms)
+            .then_some(())
+    }
+
+    fn receive(&mut self, held: &Held, content: Vec<u8>) -> Option<()> {
+        self.disk()
+            .put_copy(held.piece, content, held.stored_ms)
+            .then_some(())?;
+        let (key, catalog) = (self.key(), self.world.row(self.origin).catalog);
+        if !catalog.garbage([held.piece]).is_empty() {
+            self.schedule().queue(&key, Work::Tidy);
+        }
+        Some(())
+    }
+
+    /// Returns how many of the files were there.
+    pub(super) fn remove(&mut self, pieces: &[Piece], cause: Cause) -> Checked<u64> {
+        let mut present = pieces.to_vec();
+        present.retain(|it| self.disk().files.contains_key(it));
+        for piece in &present {
+            self.world.check_removal(self.origin, piece, cause)?;
+        }
+        Ok(self.writable().map(|disk| {
+            for piece in pieces {
+                disk.files.remove(piece);
+                disk.note(piece, Change::Removed);
+            }
+            present.len() as u64
+        }))
+    }
+
+    fn note_all(
+        &mut self,
+        pieces: &[Piece],
+        change: Change,
+        applies: impl Fn(&Disk, &Piece) -> bool,
+    ) -> Result<(), Fault> {
+        let disk = self.writable()?;
+        for piece in pieces {
+            if applies(disk, piece) {
+                disk.note(piece, change);
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn writable(&mut self) -> Result<&mut Disk, Fault> {
+        if self.disk().is_read_only {
+            self.schedule()
+                .handle_folder_error("the disk is read-only".to_owned());
+            return Err(Fault::Folder);
+        }
+        Ok(self.disk())
+    }
+
+    pub(super) fn barrier(&mut self) -> Result<(), Fault> {
+        self.world
+            .barrier(self.origin)
+            .then_some(())
+            .ok_or(Fault::Cluster)
+    }
+
+    pub(super) fn survey(&self) -> Vec<Held> {
+        let origins = self.world.origins();
+        origins.disks[self.origin].survey(origins.now_ms)
+    }
+}

@@ -1,0 +1,171 @@
+//! Starts the [passes](Pass) on one recording, and passes their events on.
+
+use std::sync::atomic::Ordering;
+
+use fabric::v1::inventory_query::Before as Asked;
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use model::StreamKey;
+use node::task::{Boxed, boxed};
+use recording::manifest::Held;
+use recording::repair::pass::{self, Before, Event, Listing, Place, Row, Work};
+use recording::repair::{Fault, Pass};
+use recording::{Catalog, Piece};
+use tonic::Status;
+use tracing::info;
+
+use super::steps::Steps;
+use super::{Repair, fault};
+use crate::catalog;
+
+/// Recordings that are repaired at a time.
+const STREAMS: usize = 8;
+
+impl From<catalog::Row> for Row {
+    fn from(row: catalog::Row) -> Self {
+        Self {
+            catalog: row.catalog,
+            version: row.version,
+        }
+    }
+}
+
+impl Repair {
+    pub(super) fn pass_setup(&self, key: &StreamKey) -> pass::Setup {
+        let (leads, max_age) = (self.0.setup.lead.borrow().here, self.max_age(key));
+        pass::Setup {
+            key: key.clone(),
+            has_bucket: self.0.setup.bucket.is_some(),
+            leads,
+            max_age,
+            left_in_bucket: self.0.schedule.lock().left_in(key, Place::Bucket),
+        }
+    }
+
+    /// Drives a pass to its end, and returns it for its result.
+    pub(super) fn drive(&self, mut pass: Pass) -> Boxed<'_, Result<Pass, Status>> {
+        boxed(async move {
+            let (mut steps, mut failure) = (Steps::new(self, pass.key().clone()), None);
+            loop {
+                let step = pass.poll_step();
+                while let Some(event) = pass.poll_event() {
+                    self.handle_event(pass.key(), &event);
+                }
+                let Some(step) = step else {
+                    return failure.map_or(Ok(pass), Err);
+                };
+                match steps.carry_out(step, &pass.row().catalog.recording).await {
+                    Ok(answer) => pass.handle_answer(answer),
+                    Err(why) if pass.handle_failure(fault(&why)) => failure = Some(why),
+                    Err(_) => {}
+                }
+            }
+        })
+    }
+
+    fn handle_event(&self, key: &StreamKey, event: &Event) {
+        self.change(|it| it.handle_event(key, event));
+        match event {
+            Event::Lost(lost) => self.0.findings.lock().note_vanished(key, lost),
+            Event::Removed(segments) => {
+                info!(stream = %key, segments, "removed deleted or replaced recording segments");
+            }
+            Event::Restored(copies) => {
+                info!(stream = %key, copies, "restored copies of recording segments");
+            }
+            Event::Adopted(segments) => {
+                info!(stream = %key, segments, "adopted recording segments that no deletion has meant");
+            }
+            Event::CountAgain | Event::Missing(_) | Event::Unverified(_) | Event::Left(..) => {}
+        }
+    }
+
+    /// Returns the last error of those recordings that must be tried again. A recording that fails does not hold up the others.
+    pub(super) async fn repair_all(&self, keys: Vec<StreamKey>, work: Work) -> Result<(), Status> {
+        let repair = |key| {
+            let this = self.clone();
+            boxed(async move { this.repair(key, work).await })
+        };
+        let all = futures_util::stream::iter(keys).map(repair);
+        let (mut repaired, mut result) = (all.buffer_unordered(STREAMS), Ok(()));
+        while let Some(done) = repaired.next().await {
+            result = done.and(result);
+        }
+        result
+    }
+
+    async fn repair(&self, key: StreamKey, work: Work) -> Result<(), Status> {
+        let ticket = self.change(|it| it.begin(&key, work));
+        let passes = Pass::for_work(self.pass_setup(&key), ticket.work);
+        let results = join_all(passes.into_iter().map(|it| self.drive(it))).await;
+        let failures = results.into_iter().filter_map(Result::err);
+        let failure = failures.max_by_key(|why| fault(why) == Fault::Cluster);
+        let is_retried = self.change(|it| it.end(&key, ticket, failure.as_ref().map(fault)));
+        failure.filter(|_| is_retried).map_or(Ok(()), Err)
+    }
+
+    /// The segments of a stream in the folder of this origin.
+    pub async fn inventory(&self, key: &StreamKey, before: Asked) -> Result<Vec<Held>, Status> {
+        self.0.comparisons.fetch_add(1, Ordering::Relaxed);
+        let before = match before {
+            Asked::Nothing => Before::Nothing,
+            Asked::Tidy => Before::Tidy,
+            Asked::Claim => Before::Claim,
+            Asked::Verify => Before::Verify,
+        };
+        let pass = Pass::inventory(self.pass_setup(key), before);
+        Ok(self.drive(pass).await?.into_listing().own)
+    }
+
+    /// See [`Pass::list`].
+    pub(super) async fn gather(
+        &self,
+        key: &StreamKey,
+        row: &catalog::Row,
+        before: Before,
+    ) -> Result<Listing, Status> {
+        let pass = Pass::list(self.pass_setup(key), row.clone().into(), before);
+        Ok(self.drive(pass).await?.into_listing())
+    }
+
+    /// See [`Pass::update`].
+    pub(super) async fn update_row(
+        &self,
+        key: &StreamKey,
+        before: &catalog::Row,
+        listing: &Listing,
+    ) -> Result<Row, Status> {
+        let pass = Pass::update(self.pass_setup(key), before.clone().into(), listing.clone());
+        Ok(self.drive(pass).await?.row().clone())
+    }
+
+    /// See [`Pass::claim_objects`].
+    pub(super) async fn claim_uploaded(
+        &self,
+        key: &StreamKey,
+        catalog: &Catalog,
+        listing: &Listing,
+    ) -> Result<(), Status> {
+        let pass = Pass::claim_objects(self.pass_setup(key), catalog.clone(), listing.clone());
+        self.drive(pass).await.map(drop)
+    }
+
+    /// Has all stores that answer remove what was just deleted. The sweep makes up for what fails here.
+    pub(super) async fn remove_everywhere(&self, key: &StreamKey) {
+        let mut peers = self.0.setup.stores.peers().unwrap_or_default();
+        peers.retain(|peer| peer.health.is_some());
+        let others = join_all(peers.iter().map(|peer| peer.inventory(key, Asked::Tidy)));
+        let own = |place| self.drive(Pass::after_deletion(self.pass_setup(key), place));
+        let _ = tokio::join!(others, own(Place::Folder), own(Place::Bucket));
+    }
+
+    /// An origin that has just returned may send a copy before it learns of the deletion. Without this call, that copy would stay
+    /// until the next rescan.
+    pub async fn tidy_if_deleted(&self, key: &StreamKey, piece: Piece) {
+        if let Ok(Some(row)) = catalog::read(&self.0.setup.raft, key).await
+            && !row.catalog.garbage([piece]).is_empty()
+        {
+            self.change(|it| it.queue(key, Work::Tidy));
+        }
+    }
+}

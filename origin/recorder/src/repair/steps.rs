@@ -1,0 +1,286 @@
+//! Carries out the [steps](Step) of one pass with the Raft log, the folder, the other origins and the object store.
+
+use std::io;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use bytes::Bytes;
+use fabric::v1::PieceQuery;
+use fabric::v1::inventory_query::Before as Asked;
+use fabric::v1::piece_query::Purpose;
+use futures_util::future::join_all;
+use ledger::tables::Write;
+use model::StreamKey;
+use recording::manifest::{Held, Manifest};
+use recording::repair::pass::{Answer, Before, Place, Step};
+use recording::{Owner, Piece, Recording, seal};
+use tokio::sync::{Mutex, OwnedMutexGuard};
+use tonic::Status;
+use tracing::debug;
+
+use super::{Repair, bucket_error, no_member};
+use crate::bucket::{Age, Bucket, Logs, Proof};
+use crate::catalog;
+use crate::folder::{Folder, Vouched};
+use crate::stores::Peer;
+
+/// What later steps of a pass need from earlier ones.
+pub(super) struct Steps<'a> {
+    repair: &'a Repair,
+    key: StreamKey,
+    /// From [`Step::ReadMembers`].
+    peers: Vec<Peer>,
+    /// From [`Step::ReadNeighbours`].
+    logs: Logs,
+    /// From [`Step::ReadEvidence`] in the object store.
+    proof: Option<Proof>,
+    /// Read once for all [`Step::Verify`].
+    manifest: Option<Arc<Manifest>>,
+    bucket_lock: Option<OwnedMutexGuard<()>>,
+}
+
+impl<'a> Steps<'a> {
+    pub(super) fn new(repair: &'a Repair, key: StreamKey) -> Self {
+        Self {
+            repair,
+            key,
+            peers: Vec::new(),
+            logs: Logs::default(),
+            proof: None,
+            manifest: None,
+            bucket_lock: None,
+        }
+    }
+
+    /// `row` is the pass's row. It says which indexes of the object store are valid.
+    pub(super) async fn carry_out(
+        &mut self,
+        step: Step,
+        row: &Recording,
+    ) -> Result<Answer, Status> {
+        let (setup, key) = (&self.repair.0.setup, &self.key);
+        let done = |()| Answer::Done;
+        match step {
+            Step::Barrier => setup.raft.barrier().await.map(done),
+            Step::ReadRow => Ok(Answer::Row(
+                catalog::read(&setup.raft, key).await?.map(Into::into),
+            )),
+            Step::WriteRow { version, recording } => {
+                let write = Write::new(&key.to_string(), version, recording.as_ref());
+                let is_written = setup.raft.write(write).await?;
+                Ok(if is_written {
+                    Answer::Done
+                } else {
+                    Answer::Conflict
+                })
+            }
+            Step::ReadMembers => {
+                self.peers = setup.stores.peers().ok_or_else(no_member)?;
+                Ok(Answer::Members(self.repair.members(&self.peers)))
+            }
+            Step::ListFolders(before) => self.list_folders(before).await,
+            Step::TidyOthers => {
+                let all = join_all(self.peers.iter().map(|it| it.inventory(key, Asked::Tidy)));
+                all.await
+                    .into_iter()
+                    .try_for_each(|it| it.map(drop))
+                    .map(done)
+            }
+            Step::Survey => self.in_folder(Folder::survey).await.map(Answer::Survey),
+            Step::List(Place::Folder) => self.in_folder(Folder::pieces).await.map(Answer::Listed),
+            Step::List(Place::Bucket) => {
+                let listed = self.bucket()?.list(key, Some(row), Age::Now).await;
+                match listed.problem {
+                    Some(problem) => Err(Status::unavailable(problem.to_string())),
+                    None => Ok(Answer::Listed(listed.pieces.to_vec())),
+                }
+            }
+            Step::ReadOwner(place, piece) => self.read_owner(place, piece).await,
+            Step::ClaimFiles(pieces) => {
+                let claimed =
+                    self.in_folder(|it, key| it.claim(key, pieces).and_then(|()| it.survey(key)));
+                claimed.await.map(Answer::Survey)
+            }
+            Step::ClaimObjects(pieces) => {
+                let claimed = self.bucket()?.claim(key, setup.folder.log(), &pieces).await;
+                claimed.map(done).map_err(bucket_error)
+            }
+            Step::Index(pieces) => {
+                let indexed = self.bucket()?.index(key, row, &pieces).await;
+                indexed.map(done).map_err(bucket_error)
+            }
+            Step::Forget(pieces) => self
+                .in_folder(move |it, key| it.forget(key, &pieces))
+                .await
+                .map(done),
+            Step::Fetch(held, from) => self.fetch(held, self.peer(from)?).await.map(done),
+            Step::ReadFile(piece) => self.read_file(piece).await.map(Answer::File),
+            Step::Send(held, to, file) => self.send(held, self.peer(to)?, file).await.map(done),
+            Step::LockBucket => {
+                self.bucket_lock = Some(self.bucket_mutex().lock_owned().await);
+                Ok(Answer::Done)
+            }
+            Step::UnlockBucket => {
+                self.bucket_lock = None;
+                Ok(Answer::Done)
+            }
+            Step::ReadNeighbours => {
+                self.logs = self.repair.bucket_logs(self.bucket()?).await?;
+                Ok(Answer::Neighbours(self.logs.neighbours.clone()))
+            }
+            Step::ReadEvidence(Place::Folder, pieces) => self
+                .in_folder(|it, key| it.evidence(key, pieces))
+                .await
+                .map(Answer::Evidence),
+            Step::ReadEvidence(Place::Bucket, pieces) => {
+                let proof = self.bucket()?.proof(key, &self.logs, pieces).await;
+                let proof = self.proof.insert(proof.map_err(bucket_error)?);
+                Ok(Answer::Evidence(std::mem::take(&mut proof.evidence)))
+            }
+            Step::Discard(place, pieces) => self.discard(place, pieces).await.map(Answer::Removed),
+            Step::ReleaseClaims { removed, remaining } => {
+                let proof = self.proof.take().ok_or_else(|| unknown("claims"))?;
+                let released = self.bucket()?.release(proof, &removed, &remaining).await;
+                released.map(done).map_err(bucket_error)
+            }
+            Step::Verify(piece) => self.verify(piece).await,
+            Step::Pause(time) => {
+                tokio::time::sleep(time).await;
+                Ok(Answer::Done)
+            }
+        }
+    }
+
+    async fn list_folders(&self, before: Before) -> Result<Answer, Status> {
+        let before = match before {
+            Before::Nothing => Asked::Nothing,
+            Before::Tidy => Asked::Tidy,
+            Before::Claim => Asked::Claim,
+            Before::Verify => Asked::Verify,
+        };
+        let list = async |peer: &Peer| {
+            peer.health?;
+            peer.inventory(&self.key, before).await.ok()
+        };
+        let others = join_all(self.peers.iter().map(list));
+        let (others, own) = tokio::join!(others, self.repair.inventory(&self.key, before));
+        Ok(Answer::Folders { others, own: own? })
+    }
+
+    async fn read_owner(&self, place: Place, piece: Piece) -> Result<Answer, Status> {
+        let sealed = match place {
+            Place::Folder => {
+                self.in_folder(move |it, key| Ok(it.sealed_by(key, &piece)))
+                    .await?
+            }
+            Place::Bucket => {
+                let sealed = self.bucket()?.sealed_by(&self.key, &piece).await;
+                sealed.map_err(bucket_error)?
+            }
+        };
+        let own = self.repair.0.setup.folder.log();
+        Ok(Answer::Owner(Owner::of(sealed, own, &[])))
+    }
+
+    /// A copy that fails is no fault of this folder: the other origin's file may be the bad one.
+    async fn fetch(&self, held: Held, from: &Peer) -> Result<(), Status> {
+        let (key, piece) = (self.key.clone(), held.piece);
+        let file = from.read(&key, &piece).await?;
+        let stored = self.repair.0.setup.folder.in_thread(move |folder| {
+            let checksum = seal::verify(&piece, &file, || folder.checksum(&key, &piece));
+            let vouched = Vouched {
+                checksum: checksum.map_err(io::Error::other)?,
+                stored_ms: Some(held.stored_ms.max(piece.wall_ms)),
+            };
+            folder.put(&key, &piece, &[file], Some(vouched))
+        });
+        stored.await.map_err(|error| {
+            debug!(origin = from.name, %error, %piece, "no copy from there");
+            Status::unavailable(error.to_string())
+        })
+    }
+
+    /// A file that is gone is no fault of the folder: it may just have been removed.
+    async fn read_file(&self, piece: Piece) -> Result<Option<Bytes>, Status> {
+        let (folder, key) = (&self.repair.0.setup.folder, self.key.clone());
+        match folder.in_thread(move |it| it.read(&key, &piece)).await {
+            Ok(file) => Ok(Some(file.into())),
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
+            Err(error) => Err(Status::unavailable(error.to_string())),
+        }
+    }
+
+    async fn send(&self, held: Held, to: &Peer, file: Bytes) -> Result<(), Status> {
+        let details = PieceQuery {
+            stored_ms: held.stored_ms,
+            ..Purpose::Repair.into()
+        };
+        let (piece, data) = (held.piece, [file]);
+        let stored = to.store((&self.key, &piece), &data, details).await;
+        stored.inspect_err(
+            |why| debug!(origin = to.name, why = why.message(), %piece, "no copy there"),
+        )
+    }
+
+    async fn discard(&self, place: Place, pieces: Vec<Piece>) -> Result<u64, Status> {
+        if place == Place::Folder {
+            return self
+                .in_folder(move |it, key| it.discard(key, &pieces))
+                .await;
+        }
+        let removed = match self.repair.0.setup.settings.keep_trash.is_zero() {
+            true => self.bucket()?.remove(&self.key, &pieces).await,
+            false => self.bucket()?.discard(&self.key, &pieces).await,
+        };
+        removed.map(|()| pieces.len() as u64).map_err(bucket_error)
+    }
+
+    async fn verify(&mut self, piece: Piece) -> Result<Answer, Status> {
+        let manifest = match self.manifest.clone() {
+            Some(manifest) => manifest,
+            None => Arc::new(self.in_folder(Folder::manifest).await?),
+        };
+        self.manifest = Some(manifest.clone());
+        let began = Instant::now();
+        let is_whole = self
+            .in_folder(move |it, key| it.scrub(key, &piece, &manifest))
+            .await?;
+        let took = began.elapsed();
+        Ok(Answer::Verified { is_whole, took })
+    }
+
+    async fn in_folder<T: Send + 'static>(
+        &self,
+        act: impl FnOnce(&Folder, &StreamKey) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Status> {
+        let key = self.key.clone();
+        self.repair.with_folder(move |it| act(it, &key)).await
+    }
+
+    fn bucket(&self) -> Result<&'a Arc<Bucket>, Status> {
+        (self.repair.0.setup.bucket.as_ref()).ok_or_else(|| unknown("object store"))
+    }
+
+    fn peer(&self, node: u64) -> Result<&Peer, Status> {
+        let mut peers = self.peers.iter();
+        peers
+            .find(|it| it.node.0.get() == node)
+            .ok_or_else(|| unknown("origin"))
+    }
+
+    fn bucket_mutex(&self) -> Arc<Mutex<()>> {
+        let mut all = self.repair.0.bucket_locks.lock();
+        all.retain(|_, it| it.strong_count() > 0);
+        let shared = all
+            .get(&self.key)
+            .and_then(Weak::upgrade)
+            .unwrap_or_default();
+        all.insert(self.key.clone(), Arc::downgrade(&shared));
+        shared
+    }
+}
+
+/// A step names something that no earlier step has provided.
+fn unknown(what: &str) -> Status {
+    Status::internal(format!("a step of the repair lacks its {what}"))
+}

@@ -1,0 +1,232 @@
+//! One round of retention at one origin: removes segments for their age, then for space, and then empties the trash.
+//!
+//! An [`Expiry`] is driven like a [`Pass`](super::Pass). [`retention`] decides which segments are due.
+
+use std::time::Duration;
+
+use model::StreamKey;
+
+use super::Digest;
+use super::agenda::{Agenda, Fault, OnFailure};
+use crate::manifest::Held;
+use crate::piece::Piece;
+use crate::retention::{self, is_due, is_roomy, millis};
+
+/// See the [module](self).
+#[derive(Debug)]
+pub struct Expiry {
+    setup: Setup,
+    agenda: Agenda<Self, Step>,
+    streams: Vec<Stream>,
+    sizes: Vec<(u64, u64)>,
+    /// The streams with segments to remove, each with the time before which a segment is due. The last one is next.
+    due: Vec<(StreamKey, u64)>,
+    surveyed: Vec<Held>,
+}
+
+/// What a round knows when it begins.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Setup {
+    /// See [`Members::trusted_now`](super::Members::trusted_now).
+    pub trusted_now: Option<u64>,
+    /// Whether any rule or channel has a maximum age.
+    pub has_ages: bool,
+    /// `record.max_size`; 0 is no limit.
+    pub max_size: u64,
+    /// `record.keep_trash`.
+    pub keep_trash: Duration,
+    /// The last [`Step::Announce`].
+    pub evicted_before_ms: u64,
+}
+
+/// A recording in the folder.
+#[derive(Clone, Debug)]
+pub struct Stream {
+    /// The stream.
+    pub key: StreamKey,
+    /// What the folder has of it.
+    pub digest: Digest,
+    /// The age at which its segments are removed; 0 keeps them.
+    pub max_age: Duration,
+}
+
+/// One operation of I/O. The answer is [`Answer::Done`] unless the variant names another one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Step {
+    /// Wait until this origin has applied everything that the Raft log has committed before this step.
+    Barrier,
+    /// Say which recordings the folder has: [`Answer::Streams`].
+    ReadStreams,
+    /// Survey these recordings, and leave out those that cannot be read: [`Answer::Sizes`].
+    ReadSizes(Vec<StreamKey>),
+    /// Tell the other origins that this one has no room for segments that are dated before this time.
+    Announce(u64),
+    /// Compare a recording in the folder with its manifest: [`Answer::Survey`].
+    Survey(StreamKey),
+    /// Remove segments for good.
+    Remove(StreamKey, Vec<Piece>),
+    /// Empty the trash.
+    EmptyTrash {
+        /// What was moved there before this wall time is due.
+        before_ms: u64,
+        /// The bytes that may stay, if there is a limit.
+        room: Option<u64>,
+    },
+}
+
+/// The result of a [`Step`].
+#[derive(Clone, Debug)]
+pub enum Answer {
+    /// The step has no other result.
+    Done,
+    /// The recordings in the folder.
+    Streams(Vec<Stream>),
+    /// The [sizes](retention::sizes) of their segments.
+    Sizes(Vec<(u64, u64)>),
+    /// The segments of one recording.
+    Survey(Vec<Held>),
+}
+
+impl Expiry {
+    /// Begins a round.
+    #[must_use]
+    pub fn new(setup: Setup) -> Self {
+        Self {
+            setup,
+            agenda: Agenda::new(&[Self::expire, Self::evict, Self::empty_trash]),
+            streams: Vec::new(),
+            sizes: Vec::new(),
+            due: Vec::new(),
+            surveyed: Vec::new(),
+        }
+    }
+
+    /// The next step; `None` when the round is over.
+    pub fn poll_step(&mut self) -> Option<Step> {
+        loop {
+            if let Some(step) = self.agenda.pop()?(self) {
+                return Some(step);
+            }
+        }
+    }
+
+    /// The step has succeeded.
+    pub fn handle_answer(&mut self, answer: Answer) {
+        self.agenda.has_failed = false;
+        match answer {
+            Answer::Done => {}
+            Answer::Streams(streams) => self.streams = streams,
+            Answer::Sizes(sizes) => self.sizes = sizes,
+            Answer::Survey(held) => self.surveyed = held,
+        }
+    }
+
+    /// The step has failed. Returns whether the round fails for this reason. A recording that fails does not hold up the others.
+    pub fn handle_failure(&mut self, fault: Fault) -> bool {
+        self.agenda.handle_failure(fault)
+    }
+
+    /// An origin that is behind the Raft log may not know that a channel keeps its recording for longer. So the ages are read
+    /// after a read barrier, and nothing expires without one.
+    fn expire(&mut self) -> Option<Step> {
+        if !self.setup.has_ages {
+            return None;
+        }
+        self.agenda.then(&[Self::expire_if_current]);
+        self.agenda.attempt(Step::Barrier, OnFailure::Ignore)
+    }
+
+    fn expire_if_current(&mut self) -> Option<Step> {
+        match self.agenda.has_failed {
+            true => None,
+            false => self
+                .agenda
+                .then(&[Self::read_streams, Self::remove_expired]),
+        }
+    }
+
+    fn remove_expired(&mut self) -> Option<Step> {
+        let now_ms = self.setup.trusted_now;
+        self.remove_before(|it| retention::expired_before(now_ms, millis(it.max_age)))
+    }
+
+    /// The announcement comes first, so that the other origins do not send again what is removed.
+    fn evict(&mut self) -> Option<Step> {
+        if self.setup.max_size == 0 {
+            return None;
+        }
+        self.agenda.then(&[
+            Self::read_streams,
+            Self::read_sizes,
+            Self::announce,
+            Self::remove_evicted,
+            Self::read_streams,
+        ])
+    }
+
+    fn read_sizes(&mut self) -> Option<Step> {
+        let keys = self.streams.iter().map(|it| it.key.clone());
+        (!is_roomy(self.bytes(), self.setup.max_size)).then(|| Step::ReadSizes(keys.collect()))
+    }
+
+    fn announce(&mut self) -> Option<Step> {
+        let (setup, sizes) = (&mut self.setup, std::mem::take(&mut self.sizes));
+        setup.evicted_before_ms = match sizes.is_empty() {
+            true => 0,
+            false => retention::evicted_before(sizes, setup.max_size, setup.evicted_before_ms),
+        };
+        Some(Step::Announce(setup.evicted_before_ms))
+    }
+
+    fn remove_evicted(&mut self) -> Option<Step> {
+        let before_ms = self.setup.evicted_before_ms;
+        self.remove_before(|_| before_ms)
+    }
+
+    fn empty_trash(&mut self) -> Option<Step> {
+        let Setup {
+            trusted_now,
+            keep_trash,
+            max_size,
+            ..
+        } = self.setup;
+        Some(Step::EmptyTrash {
+            before_ms: retention::trash_before(trusted_now, keep_trash),
+            room: (max_size > 0).then(|| max_size.saturating_sub(self.bytes())),
+        })
+    }
+
+    const fn read_streams(&mut self) -> Option<Step> {
+        Some(Step::ReadStreams)
+    }
+
+    fn bytes(&self) -> u64 {
+        self.streams.iter().map(|it| it.digest.bytes).sum()
+    }
+
+    fn remove_before(&mut self, time: impl Fn(&Stream) -> u64) -> Option<Step> {
+        let timed = self.streams.iter().rev().map(|it| (it, time(it)));
+        let due = timed.filter(|(it, before_ms)| it.digest.oldest_ms < *before_ms);
+        self.due = due
+            .map(|(it, before_ms)| (it.key.clone(), before_ms))
+            .collect();
+        self.agenda.then(&[Self::survey])
+    }
+
+    fn survey(&mut self) -> Option<Step> {
+        let key = self.due.last()?.0.clone();
+        self.agenda.then(&[Self::remove, Self::survey]);
+        self.agenda.attempt(Step::Survey(key), OnFailure::FailLater)
+    }
+
+    fn remove(&mut self) -> Option<Step> {
+        let ((key, before_ms), all) = (self.due.pop()?, std::mem::take(&mut self.surveyed));
+        let due = all.iter().filter(|it| is_due(it, before_ms));
+        let pieces = Some(Vec::from_iter(due.map(|it| it.piece))).filter(|it| !it.is_empty())?;
+        self.agenda
+            .attempt(Step::Remove(key, pieces), OnFailure::FailLater)
+    }
+}
+
+#[cfg(test)]
+mod tests;
