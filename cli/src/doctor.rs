@@ -78,17 +78,24 @@ fn describe(answer: &ProblemPage, now: u64) -> String {
         "{} critical, {} warning",
         answer.verdict.critical, answer.verdict.warning
     );
-    let draining = Vec::from_iter(answer.verdict.draining.iter().map(|it| text(it))).join(", ");
+    let away = [
+        ("draining", &answer.verdict.draining),
+        ("stopped", &answer.verdict.stopped),
+    ];
+    let away = away.into_iter().filter(|(_, names)| !names.is_empty());
+    let away = away.map(|(state, names)| {
+        let names = Vec::from_iter(names.iter().map(|it| text(it)));
+        format!("; {state}: {}", names.join(", "))
+    });
+    let away: String = away.collect();
     let mut lines = vec![match answer.verdict.status.known() {
-        Some(Health::Ok) if draining.is_empty() => "OK: all is well".to_owned(),
+        Some(Health::Ok) if away.is_empty() => "OK: all is well".to_owned(),
         Some(Health::Ok) => "OK: no warnings".to_owned(),
         Some(Health::Warning) => format!("WARNING: {counts}"),
         Some(Health::Critical) => format!("CRITICAL: {counts}"),
         Some(Health::Unknown) | None => "UNKNOWN: not every node reports".to_owned(),
     }];
-    if !draining.is_empty() {
-        lines[0].extend(["; draining: ", &draining]);
-    }
+    lines[0].push_str(&away);
     for it in &answer.problems.0 {
         let subject = &it.subject;
         let stream = subject.stream.as_ref().filter(|it| **it != subject.name);

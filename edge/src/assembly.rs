@@ -503,18 +503,6 @@ impl Edge {
         )));
         servers.spawn(node::task::boxed(problems.clone().run()));
         servers.spawn(node::task::boxed(tokens));
-        let mut reporting = JoinSet::new();
-        let (ready, stopped) = (health.clone(), stop.clone());
-        let reports = problems
-            .clone()
-            .report(watching::links(listed), stop.clone());
-        reporting.spawn(node::task::boxed(async move {
-            // Only then is its name its own.
-            tokio::select! {
-                () = ready.until_ready() => reports.await,
-                () = stopped.draining() => {}
-            }
-        }));
         let working = worker.run(self.client, following, addresses, rules, drain.clone());
         servers.spawn(node::task::boxed(async move {
             // Only then is its name its own.
@@ -574,10 +562,10 @@ impl Edge {
         info!(clients = parts.permits.held(), "draining");
         listeners.shutdown().await;
         drain_clients(&parts, grace).await;
-        parts.end().await;
+        let last_report = parts.end().await;
         stop.start();
         servers.shutdown().await;
-        reporting.join_next().await;
+        last_report.await;
         gate.told().await;
         Ok(())
     }

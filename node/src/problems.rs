@@ -2,7 +2,6 @@
 //! the traces.
 
 mod output;
-mod reporting;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -14,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-pub use self::reporting::{Link, Links};
 use crate::config::{Invalid, Validate, format_duration};
 use crate::metrics::Metrics;
 
@@ -219,14 +217,37 @@ impl Problems {
         self.0.learned.subscribe()
     }
 
+    /// Changes when the origins should get a report at once.
+    #[must_use]
+    pub fn changed(&self) -> watch::Receiver<()> {
+        self.0.changed.subscribe()
+    }
+
     /// Reads or changes the machine.
     pub fn with<T>(&self, act: impl FnOnce(&mut Node, Now) -> T) -> T {
         let mut node = self.0.node.lock();
-        let now = Now {
+        act(&mut node, self.now())
+    }
+
+    /// Like [`Self::with`], to pass the report of another node to the machine.
+    pub fn receive<T>(&self, act: impl FnOnce(&mut Node, Now) -> T) -> T {
+        let (result, has_events) = self.with(|node, now| {
+            let before = node.head().clone();
+            (act(node, now), *node.head() != before)
+        });
+        if has_events {
+            self.0.learned.send_replace(());
+        }
+        result
+    }
+
+    /// The time of the machine.
+    #[must_use]
+    pub fn now(&self) -> Now {
+        Now {
             uptime: self.0.started.elapsed(),
             wall_ms: crate::clock::now_ms(),
-        };
-        act(&mut node, now)
+        }
     }
 
     fn notify(&self) {

@@ -326,15 +326,17 @@ impl Origin {
     fn admin_interface(&self) -> Admin {
         let (hub, raft) = (Arc::clone(&self.hub), self.raft.clone());
         let published = Arc::clone(&hub);
-        let exposure = self.exposure.clone();
+        let (exposure, operators) = (self.exposure.clone(), self.operators.clone());
         self.operators.admin(
             self.id.to_string(),
             self.admin_drain.clone(),
             Arc::new(move || published.published()),
             Arc::new(move || {
                 let (hub, raft) = (Arc::clone(&hub), raft.clone());
-                let exposure = exposure.clone();
-                Box::pin(async move { status::describe(&raft, &hub, &exposure).await })
+                let (exposure, operators) = (exposure.clone(), operators.clone());
+                Box::pin(async move {
+                    status::describe(&raft, &hub, &operators.view().await, &exposure).await
+                })
             }),
         )
     }

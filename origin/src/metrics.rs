@@ -271,7 +271,10 @@ pub(crate) fn of_jobs(
     metrics.on_scrape(move || {
         let is_leader = lead.borrow().here;
         unserved.set(level(if is_leader {
-            jobs.without_worker().len()
+            jobs.states()
+                .iter()
+                .filter_map(reports::Job::lacks_worker)
+                .count()
         } else {
             0
         }));

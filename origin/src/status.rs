@@ -6,6 +6,7 @@ use std::sync::Arc;
 use api::response::{EdgeLoad, Member, NodeDetails, OriginStatus, StreamPlacement, UncarriedTrack};
 use fabric::v1::ClusterStatus;
 use node::link::Admission;
+use reports::View;
 
 use hub::Hub;
 use origin_raft::RaftHandle;
@@ -34,6 +35,7 @@ impl Exposure {
 pub(crate) async fn describe(
     raft: &RaftHandle,
     hub: &Arc<Hub>,
+    view: &View,
     exposure: &Exposure,
 ) -> Result<NodeDetails, String> {
     let status = raft.status(false).await;
@@ -45,13 +47,15 @@ pub(crate) async fn describe(
         edge: state.holder.as_ref().map(|it| it.edge.as_str().to_owned()),
         origin: state.origin.as_ref().map(|it| it.as_str().to_owned()),
     });
-    let loads = hub.links().edges();
-    let edges = loads.iter().map(|(edge, load)| EdgeLoad {
-        edge: edge.as_str().to_owned(),
-        connections: load.connections,
-        viewers: load.viewers,
-        published: load.published,
-        watched: load.watched,
+    let edges = view.edges().map(|(name, edge)| {
+        let load = edge.summary.load.clone().unwrap_or_default();
+        EdgeLoad {
+            edge: name.to_owned(),
+            connections: load.connections,
+            viewers: load.viewers,
+            published: load.published,
+            watched: load.watched,
+        }
     });
     Ok(NodeDetails::Origin(OriginStatus {
         term: status.term,

@@ -5,12 +5,10 @@ mod disks;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fabric::v1::ProblemMessage;
-use fabric::v1::operate_client::OperateClient;
 use member::disk::Writes;
 use model::VhostName;
 use node::health::Health;
-use node::problems::{Link, Links, Problems};
+use node::problems::Problems;
 use node::task::boxed;
 use node::tls::Identity;
 use problems::{Code, Inspection, Lead, Published};
@@ -22,6 +20,7 @@ use origin_config::Config;
 use origin_raft::{DiskFault, Leadership, MemberState, RaftHandle};
 use origin_recorder::Recorder;
 use origin_service as service;
+use origin_service::reports::Reports;
 
 /// The parts that are inspected.
 pub(crate) struct Watched {
@@ -30,6 +29,7 @@ pub(crate) struct Watched {
     pub(crate) hub: Arc<Hub>,
     pub(crate) recorder: Recorder,
     pub(crate) jobs: service::jobs::Service,
+    pub(crate) reports: Reports,
     pub(crate) certificate: Option<Arc<Identity>>,
     /// The probes of this origin, if it has its own.
     pub(crate) health: Option<Health>,
@@ -51,6 +51,7 @@ impl Watched {
             self.raft.clone(),
             self.lead.clone(),
             self.jobs,
+            self.reports,
             problems.clone(),
         )));
         let Self {
@@ -135,12 +136,13 @@ async fn follow_lead(
     raft: RaftHandle,
     mut lead: watch::Receiver<Leadership>,
     jobs: service::jobs::Service,
+    reports: Reports,
     problems: Problems,
 ) {
     loop {
         let leads = lead.borrow_and_update().here;
         problems.set_lead(if leads {
-            read_lead(&raft, &jobs, problems.settings().remember).await
+            read_lead(&raft, &jobs, &reports, problems.settings().remember).await
         } else {
             None
         });
@@ -156,6 +158,7 @@ async fn follow_lead(
 async fn read_lead(
     raft: &RaftHandle,
     jobs: &service::jobs::Service,
+    reports: &Reports,
     remember: Duration,
 ) -> Option<Lead> {
     let (status, streams) = (
@@ -184,38 +187,11 @@ async fn read_lead(
                 },
             )
         });
+    let unserved = reports.view_now().await.jobs_without_worker();
     Some(Lead {
         origins: others.map(|it| (it.name, it.active)).collect(),
         published: published.collect(),
-        unserved: [jobs.without_worker(), jobs.orphans(remember)].concat(),
+        unserved: [unserved, jobs.orphans(remember)].concat(),
         held: jobs.held_back(),
-    })
-}
-
-/// The links on which the origin reports its problems to the other origins.
-pub(crate) fn links(raft: RaftHandle) -> Links {
-    Arc::new(move || {
-        let raft = raft.clone();
-        boxed(async move {
-            let others = raft.others().await.into_iter();
-            let links = others.map(|origin| {
-                let name = origin.name().to_owned();
-                let link: Link = Box::new(move |json| {
-                    let mut origin = OperateClient::new(origin.clone());
-                    boxed(async move {
-                        Some(
-                            origin
-                                .report(ProblemMessage { json })
-                                .await
-                                .ok()?
-                                .into_inner()
-                                .json,
-                        )
-                    })
-                });
-                (name, link)
-            });
-            links.collect()
-        })
     })
 }

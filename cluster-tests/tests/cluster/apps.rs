@@ -6,7 +6,7 @@ mod cases;
 mod deploy;
 mod destinations;
 mod finding;
-mod fms_admin;
+pub(crate) mod fms_admin;
 mod fms_logins;
 mod groups;
 mod import;

@@ -3,6 +3,7 @@
 mod commands;
 mod events;
 mod matrix;
+mod presence;
 mod quiet;
 mod reloading;
 mod restarts;

@@ -2,5 +2,6 @@
 
 mod client;
 mod examples;
+mod reports;
 mod served;
 mod versions;

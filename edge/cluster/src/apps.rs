@@ -3,7 +3,6 @@
 //!
 //! [`table`] decides which origin that is. One task per edge drives it, with a link to each origin.
 
-mod attending;
 mod dismissal;
 mod link;
 mod pipe;
@@ -11,12 +10,11 @@ mod table;
 mod visitors;
 
 use std::collections::BTreeSet;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric::v1::{EdgeAnswer, EdgeQuestion, IngestRequest, to_app};
+use fabric::v1::{IngestRequest, to_app};
 use model::AppInstance;
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
@@ -34,10 +32,6 @@ use edge_config::limits::INBOX_BATCH;
 use edge_runtime::mailbox::Shards;
 use edge_runtime::timer::sleep_until;
 
-/// Answers an origin that asks about the clients of this edge.
-pub type Witness =
-    Arc<dyn Fn(EdgeQuestion) -> Pin<Box<dyn Future<Output = EdgeAnswer> + Send>> + Send + Sync>;
-
 /// Opens the connection of a script to this edge; `None` if there is no room for it.
 pub type Connector = Arc<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
 
@@ -49,7 +43,6 @@ pub type Publisher =
 pub struct Hooks {
     pub connector: Connector,
     pub publisher: Publisher,
-    pub witness: Witness,
 }
 
 /// Is told the applications that have a script, whenever an origin reports them.

@@ -461,7 +461,8 @@ async fn serve(
     result
 }
 
-/// Reports the load now and whenever it changes.
+/// Sends the load now, which lists the edge at the origin. Only origins of 0.4.0 need the later changes on this link.
+/// Last needed for release 0.4.0.
 async fn report_load(mut load: watch::Receiver<v1::Load>, link: &LinkHandle) {
     load.mark_changed();
     while load.changed().await.is_ok() {

@@ -11,9 +11,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fabric::v1::{self, cluster_client::ClusterClient};
+use futures_util::stream::{self, BoxStream};
 use model::OriginId;
 use node::failure::{Failure, chain};
 use node::link::{Address, ClientTls, Settings};
+use node::origins::{Client, Origin};
 use node::resolve::{Addresses, Entry};
 use parking_lot::{Mutex, MutexGuard};
 use relay::logs::Logs;
@@ -27,6 +29,9 @@ use edge_runtime::timer::sleep_until;
 
 /// How long a probe may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// How often the origins that get reports are listed while their addresses stay the same.
+const LIST_EVERY: Duration = Duration::from_secs(1);
 
 /// The last error at each address or DNS name that has no link.
 pub type Problems = BTreeMap<String, String>;
@@ -151,6 +156,34 @@ impl Origins {
 
     pub fn problems(&self) -> watch::Receiver<Problems> {
         self.0.problems.subscribe()
+    }
+
+    /// The origins that get this edge's reports, again and again: those at `addresses`, and those that a resolver has forgotten
+    /// while their media link works. Origins with another Raft log are left out.
+    pub fn for_reports(
+        &self,
+        client: Client,
+        mut addresses: watch::Receiver<Addresses>,
+    ) -> BoxStream<'static, Vec<Origin>> {
+        addresses.mark_changed();
+        let list =
+            async |(this, client, mut addresses): (Self, Client, watch::Receiver<Addresses>)| {
+                tokio::select! {
+                    Ok(()) = addresses.changed() => {}
+                    () = tokio::time::sleep(LIST_EVERY) => {}
+                }
+                let mut all = (**addresses.borrow()).clone();
+                all.extend(this.members().linked().map(|(at, _)| at.clone()));
+                all.retain(|at| !this.following().is_foreign(at));
+                let origins = all.iter().map(|at| client.origin(at)).collect();
+                Some((origins, (this, client, addresses)))
+            };
+        Box::pin(stream::unfold((self.clone(), client, addresses), list))
+    }
+
+    /// See [`Members::origins`].
+    pub fn known(&self) -> BTreeMap<String, bool> {
+        self.members().origins()
     }
 
     async fn run(self, mut configured: watch::Receiver<Addresses>, dialler: Dialler) {

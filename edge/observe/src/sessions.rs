@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use access::channel::Role;
-use fabric::v1::{self, Encoder, SessionAnswer, SessionPage, Viewers};
+use fabric::v1::{self, Encoder, NodeActivity, SessionPage, Viewers};
 use model::prefetch::Footprint;
 use model::{Epoch, Frame, Kind, StreamKey};
 use node::clock::now_ms;
@@ -147,15 +147,15 @@ impl Sessions {
     }
 
     /// All publishers, and the numbers of viewers. `hls` replaces the HLS sessions, which count IP addresses and not players.
-    pub fn summary(&self, hls: &HlsViewers) -> SessionAnswer {
+    pub fn summary(&self, hls: &HlsViewers) -> NodeActivity {
         let all: Vec<_> = self.0.lock().all.values().cloned().collect();
-        let (mut answer, mut counts) = (SessionAnswer::default(), HashMap::new());
+        let (mut activity, mut counts) = (NodeActivity::default(), HashMap::new());
         for session in all.iter().filter(|it| !it.is_uncounted.load(Relaxed)) {
             let about = &session.about;
             if about.is_publish {
-                answer.sessions.extend(session.describe());
+                activity.publishes.extend(session.describe());
             } else if session.is_recorded.load(Relaxed) {
-                answer.recording_viewers += 1;
+                activity.recording_viewers += 1;
             } else if about.protocol != HLS {
                 let quality = session.quality.get().map_or("", String::as_str);
                 let group = (&about.stream, about.protocol, quality);
@@ -171,8 +171,8 @@ impl Sessions {
                 count,
                 ..Viewers::default()
             });
-        answer.viewers = viewers.chain(hls.reports()).collect();
-        answer
+        activity.viewers = viewers.chain(hls.reports()).collect();
+        activity
     }
 
     /// The share of the edge with this name in a page.

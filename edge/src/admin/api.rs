@@ -51,12 +51,10 @@ impl Backend {
             Ok(Request::Problems(stream, page)) => match self.ask_origin(call).await {
                 Some(reply) => reply,
                 None => {
-                    let known = Known {
-                        problems: self.problems.with(|node, now| node.problems(now)),
-                        draining: self.problems.with(|node, now| node.draining(now)),
-                        unreported: vec!["origins".to_owned()],
-                    };
-                    ListProblems::reply(known.list(stream.as_ref(), page))
+                    let view = self
+                        .problems
+                        .with(|node, now| reports::View::of_problems(node, now));
+                    ListProblems::reply(Known::from(view).list(stream.as_ref(), page))
                 }
             },
             Ok(Request::EventLog(wanted)) => match self.ask_origin(call).await {

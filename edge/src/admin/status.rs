@@ -2,8 +2,8 @@
 //!
 //! Shards are asked for their part by a [`Query`].
 
-mod clients;
 mod decisions;
+mod reported;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::Ordering;
@@ -21,9 +21,10 @@ use node_admin::{Admin, Api};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::MissedTickBehavior;
 
-pub(crate) use self::clients::Witness;
 pub(crate) use self::decisions::ToOrigin;
+pub(crate) use self::reported::Reported;
 use edge_access::Gate;
+use edge_cluster::origins::Origins;
 use edge_cluster::peers::{self, GroupCounts};
 use edge_cluster::streams::Reachable;
 use edge_config::limits::TRACE_TIMEOUT;
@@ -45,6 +46,7 @@ pub(crate) struct Status {
     web: Web,
     permits: Permits,
     origins: watch::Receiver<Reachable>,
+    known: Origins,
     gate: Gate,
     ingests: Ingests,
     /// Requests of operators that an origin answers.
@@ -56,10 +58,10 @@ pub(crate) struct Status {
     pub(super) enforced: watch::Sender<u64>,
 }
 
-/// How often the load is reported to origins, if it has changed.
+/// How often the load is measured for the edge's reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Streams whose viewers are reported: some 50 KiB for each origin.
+/// Streams whose viewers are reported: some 50 KiB for each origin. Last needed for release 0.4.0.
 const AUDIENCE_MAX: usize = 1000;
 
 impl Status {
@@ -76,6 +78,7 @@ impl Status {
             web,
             permits,
             origins,
+            known: Origins::default(),
             gate,
             ingests,
             to_origins,
@@ -84,6 +87,12 @@ impl Status {
             jobs: Running::default(),
             enforced: watch::Sender::default(),
         }
+    }
+
+    /// Also shows the origins that have no link.
+    pub(crate) fn with_origins(mut self, known: Origins) -> Self {
+        self.known = known;
+        self
     }
 
     /// Shows these groups, too.
@@ -146,7 +155,7 @@ impl Status {
         }
     }
 
-    /// Keeps the load that links report up to date.
+    /// Keeps the reported load up to date.
     pub(crate) async fn report_load(self, load: watch::Sender<Load>) {
         let mut due = tokio::time::interval(REPORT_INTERVAL);
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -271,13 +280,14 @@ impl Operators {
     async fn describe(&self) -> Result<NodeDetails, String> {
         let status = self.status.get().ok_or("this edge starts")?;
         let load = status.load().await;
-        let origins = status.origins.borrow();
-        let links = origins.iter().map(|origin| OriginLink {
-            name: origin.as_str().to_owned(),
-            link: "up",
-        });
-        let links = links.collect();
-        drop(origins);
+        let links = status
+            .known
+            .known()
+            .into_iter()
+            .map(|(name, is_linked)| OriginLink {
+                name,
+                link: if is_linked { "up" } else { "down" },
+            });
         Ok(NodeDetails::Edge(EdgeStatus {
             draining: self.drain.is_draining(),
             connections: load.connections,
@@ -286,7 +296,7 @@ impl Operators {
             watched: load.watched,
             groups: status.groups.groups.load(Ordering::Relaxed),
             members: status.groups.members.load(Ordering::Relaxed),
-            origins: links,
+            origins: links.collect(),
             exchanges: status.exchanges.describe(),
             jobs: status.jobs.describe(),
             tracks_not_in_hls: status.ingests.describe_uncarried(),

@@ -10,6 +10,9 @@ use node::config::Secret;
 use node::health::{Condition, Health};
 use node::metrics::Metrics;
 use node::resolve::Addresses;
+use node::shutdown::Drain;
+use node::task::{Boxed, boxed};
+use node_reporter::Reporter;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -17,7 +20,7 @@ use tracing::warn;
 use super::BuildError;
 use super::sockets::Udp;
 use crate::admin::decisions::Decisions;
-use crate::admin::status::{Status, Witness};
+use crate::admin::status::{Reported, Status};
 use edge_access::Gate;
 use edge_cluster::apps::{self, Apps};
 use edge_cluster::link::{LinkSetup, name_check};
@@ -95,6 +98,8 @@ pub(super) struct Parts {
     peers: peers::Handle,
     replica: tokio::task::JoinHandle<()>,
     tasks: JoinSet<()>,
+    /// The reporter's task, which ends last, and the signal for its last report.
+    reporting: (JoinSet<()>, Drain),
 }
 
 /// The shards' threads.
@@ -145,7 +150,7 @@ impl Parts {
         )
         .with_proxies(config.trusted_proxies().unwrap_or_default());
         let edge_metrics = EdgeMetrics::new(&metrics);
-        let ingest = ingest_setup(&id, &config, &streams, problems);
+        let ingest = ingest_setup(&id, &config, &streams, problems.clone());
         let ingests = Ingests::new(ingest.clone(), count, edge_metrics.frames());
         let (replica, replica_inbox) = replica::channel();
         let places = gate.places().clone();
@@ -198,7 +203,7 @@ impl Parts {
             edge: id.clone(),
             incarnation: seed,
             client,
-            load: reported,
+            load: reported.clone(),
             origins,
         };
         let threads = Threads::start(
@@ -245,6 +250,7 @@ impl Parts {
             (gate.clone(), ingests.clone()),
             to_origins,
         )
+        .with_origins(link.origins.clone())
         .with_groups(&peers);
         status.watch(&metrics, edge_metrics.clone());
         status.watch_streams(&metrics, config.metrics);
@@ -270,13 +276,21 @@ impl Parts {
             tasks.spawn(node::task::boxed(sessions.take_over(senders, strays)));
         }
 
-        let witness = Witness {
+        let reported = Reported {
             id: id.clone(),
             site,
+            load: reported,
             status: status.clone(),
             metrics: metrics.clone(),
             edge_metrics: edge_metrics.clone(),
         };
+        let mut reporting = (JoinSet::new(), Drain::new());
+        let lists = link
+            .origins
+            .for_reports(link.client.clone(), addresses.clone());
+        let reporter = Reporter::new(problems, reported);
+        reporting.0.spawn(reporter.run(lists, reporting.1.clone()));
+
         let clients = shards.iter().cloned().collect();
         let scripts = gate.clone();
         let apps_task = apps::Task::new(
@@ -293,7 +307,6 @@ impl Parts {
                     streams_max: config.limits.streams,
                 }
                 .into_hook(),
-                witness: witness.into_answers(),
             },
             Box::new(move |names| scripts.learn_scripts(names)),
         );
@@ -359,11 +372,12 @@ impl Parts {
             peers,
             replica: node::task::spawn(replica_task.run()),
             tasks,
+            reporting,
         })
     }
 
-    /// Closes all clients, and ends everything.
-    pub(super) async fn end(mut self) {
+    /// Closes all clients, and ends everything but the reporter. The result sends the last report.
+    pub(super) async fn end(mut self) -> Boxed<'static, ()> {
         for shard in &self.shards {
             shard.send_control(ToShard::Close);
         }
@@ -373,6 +387,11 @@ impl Parts {
         self.streams.end().await;
         let _ = tokio::time::timeout(REPLICA_TIMEOUT, self.replica).await;
         self.tasks.shutdown().await;
+        let (mut reporter, stop) = self.reporting;
+        boxed(async move {
+            stop.start();
+            reporter.join_next().await;
+        })
     }
 }
 

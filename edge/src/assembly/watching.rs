@@ -2,13 +2,9 @@
 
 use std::sync::Arc;
 
-use fabric::v1::ProblemMessage;
-use fabric::v1::operate_client::OperateClient;
 use node::health::{Health, Verdict};
-use node::origins::OriginList;
-use node::problems::{Link, Links, Problems};
+use node::problems::Problems;
 use node::reload::Followed;
-use node::task::boxed;
 use node::tls::Identity;
 use problems::Code;
 use tokio::sync::watch;
@@ -62,30 +58,6 @@ impl Watched {
             }
         });
     }
-}
-
-/// The links on which the edge reports its problems.
-pub(super) fn links(origins: OriginList) -> Links {
-    Arc::new(move || {
-        let links = origins.all().into_iter().map(|origin| {
-            let name = origin.name().to_owned();
-            let link: Link = Box::new(move |json| {
-                let mut origin = OperateClient::new(origin.clone());
-                boxed(async move {
-                    Some(
-                        origin
-                            .report(ProblemMessage { json })
-                            .await
-                            .ok()?
-                            .into_inner()
-                            .json,
-                    )
-                })
-            });
-            (name, link)
-        });
-        boxed(std::future::ready(links.collect()))
-    })
 }
 
 /// Applies the changes of the configuration file that need no restart. Must be called within a tokio runtime.

@@ -71,17 +71,31 @@ impl Origin {
         if !silence.admits().await {
             return Err(self.no_answer());
         }
-        let mut call = pin!(connection.channel()?.oneshot(request));
-        let response = match timeout(SLOW_CALL, &mut call).await {
+        let response = self.response(connection.channel()?.oneshot(request)).await;
+        response.map_err(|error| Status::from_error(error.into()))
+    }
+
+    /// Waits for a response of this origin, such as the next one within a stream. A slow response gets the origin probed, and any
+    /// response ends its silence.
+    ///
+    /// # Errors
+    /// Those of `response`.
+    pub async fn response<T, E>(
+        &self,
+        response: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, E> {
+        let Some(Connection { silence, .. }) = self.connection.as_deref() else {
+            return response.await;
+        };
+        let mut response = pin!(response);
+        let response = match timeout(SLOW_CALL, &mut response).await {
             Ok(response) => response,
             Err(_) => {
                 silence.handle_slow_call();
-                call.await
+                response.await
             }
         };
-        let response = response.map_err(|error| Status::from_error(error.into()))?;
-        silence.handle_answer();
-        Ok(response)
+        response.inspect(|_| silence.handle_answer())
     }
 }
 

@@ -7,12 +7,12 @@ use api::response::{Bans, IssuedKey, Keys};
 use api::{ClientId, Error, KeyChange};
 use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
-use fabric::v1::session_question::Wanted;
-use fabric::v1::{AccessBan, AccessChange, SessionPage};
+use fabric::v1::node_question::Kind;
+use fabric::v1::{AccessBan, AccessChange};
+use reports::{ANSWER_TIMEOUT, Survey};
 use tonic::Request;
 
 use super::running::{CHANGE_TIMEOUT, Running, decided};
-use origin_service::fms::Witnesses;
 
 /// How long a list waits for the log. After that it shows what this origin knows.
 const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -74,39 +74,29 @@ impl Running {
 
     /// Ends one publish or play, and bans its address for a time.
     pub(super) async fn kick_client(&self, id: ClientId, seconds: u64) -> Result<(), Error> {
-        let client = SessionPage {
-            after_edge: id.edge.clone(),
-            after: id.number,
-            ..SessionPage::default()
-        };
         if seconds > 0 {
-            let publishes = self
-                .edges(Wanted::Summary(true))
-                .await
-                .answers
-                .remove(&id.edge);
-            let mut publishes = publishes.into_iter().flat_map(|it| it.sessions);
-            if let Some(refusal) = publishes
-                .find(|it| it.number == id.number)
-                .as_ref()
-                .and_then(refuse_ban)
-            {
+            let view = self.reports.view(Survey::EDGES).await;
+            let activity = view.nodes.get(&id.edge).and_then(|it| it.activity.as_ref());
+            let mut publishes = activity.into_iter().flat_map(|it| &it.publishes);
+            let publish = publishes.find(|it| it.number == id.number);
+            if let Some(refusal) = publish.and_then(refuse_ban) {
                 return Err(refusal);
             }
         }
-        let edges = self.edges(Wanted::Close(client)).await;
+        let close = Kind::CloseSession(id.number);
+        let edges = self.reports.ask_edge(&id.edge, close).await;
         if edges.silent.contains(&id.edge) {
             return Err(Error::Unavailable(format!("{} does not answer", id.edge)));
         }
         let closed = edges
-            .answers
+            .by_edge
             .get(&id.edge)
             .and_then(|it| it.sessions.first());
         let closed = closed.ok_or_else(|| Error::NotFound(format!("there is no client {id}")))?;
         if seconds > 0 {
             self.ban(closed.address.clone(), seconds, false).await?;
         }
-        match edges.answers.get(&id.edge).is_some_and(|it| it.is_late) {
+        match edges.by_edge.get(&id.edge).is_some_and(|it| it.is_late) {
             true => Err(Error::Unavailable(format!(
                 "{} has not disconnected {id} yet",
                 id.edge
@@ -135,7 +125,7 @@ impl Running {
     /// Returns the edges that have not confirmed the change.
     pub(super) async fn change(&self, asked: AccessChange) -> Result<Vec<String>, Error> {
         let change = self.access.change(Request::new(asked));
-        let changed = decided(CHANGE_TIMEOUT + Witnesses::TIMEOUT, change).await?;
+        let changed = decided(CHANGE_TIMEOUT + ANSWER_TIMEOUT, change).await?;
         Ok(changed.into_inner().unconfirmed)
     }
 }

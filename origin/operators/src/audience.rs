@@ -8,9 +8,9 @@ use api::problems::Known;
 use api::{ApiReply, Error, Route as _, routes};
 use audience::limits::COUNT_EVERY_MS;
 use audience::{Change, Tracker};
-use fabric::v1::session_question::Wanted;
 use futures_util::future::join_all;
 use node::clock::now_ms;
+use reports::Survey;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 use tracing::debug;
@@ -72,7 +72,7 @@ impl Running {
             let is_idle = published.is_empty() && !tracker.is_active();
             let edges = match is_idle && count % IDLE_COUNTS != 0 {
                 true => Edges::default(),
-                false => self.edges(Wanted::Summary(true)).await,
+                false => Edges::from(&self.reports.view(Survey::EDGES).await),
             };
             let observation = Live::new(&published, &edges, &Known::default()).observation();
             let now_ms = now_ms();

@@ -68,6 +68,14 @@ impl Operators {
         }
     }
 
+    /// The cluster as this origin knows it now. The view is empty until the origin runs.
+    pub async fn view(&self) -> reports::View {
+        match self.running.get() {
+            Some(running) => running.reports.view_now().await,
+            None => reports::View::default(),
+        }
+    }
+
     fn running(&self) -> Result<&Running, Error> {
         let starts = || Error::Unavailable("this origin is starting".into());
         self.running.get().ok_or_else(starts)
@@ -82,6 +90,9 @@ impl Operators {
         if call.target.is_empty() {
             let status = running.raft.status(false).await;
             return match status.is_ok_and(|it| it.leader != 0) {
+                true if running.reports.is_behind().await => {
+                    Err(Error::Unavailable("this origin has just returned".into()))
+                }
                 true => Ok(ApiReply::ok(())),
                 false => Err(Error::Unavailable("no leader is known".into())),
             };
@@ -103,17 +114,15 @@ impl Operators {
 
 #[tonic::async_trait]
 impl Operate for Operators {
+    /// Last needed for release 0.4.0.
     async fn report(
         &self,
         request: tonic::Request<v1::ProblemMessage>,
     ) -> Result<tonic::Response<v1::ProblemMessage>, tonic::Status> {
-        let running = self
-            .running
-            .get()
-            .ok_or_else(|| tonic::Status::unavailable("this origin is starting"))?;
-        let json = running.problems.handle_report(&request.get_ref().json);
-        let json = json.ok_or_else(|| tonic::Status::invalid_argument("it is no report"))?;
-        Ok(tonic::Response::new(v1::ProblemMessage { json }))
+        let starting = || tonic::Status::unavailable("this origin is starting");
+        let reports = &self.running.get().ok_or_else(starting)?.reports;
+        let receipt = reports.take_earlier_report(request.get_ref());
+        receipt.map(tonic::Response::new)
     }
 
     async fn call(

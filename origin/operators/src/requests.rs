@@ -1,17 +1,14 @@
 //! Answers the requests of the admin API.
 
-use std::collections::BTreeMap;
-
-use api::live::Live;
+use api::live::{Edges, Live};
 use api::response::{AddedRule, Deleted, Done, Imported, Kicked, Nodes, StoredSegment};
 use api::{ApiCall, ApiReply, Error, Request, Route as _, Whom, routes};
-use fabric::v1::cluster_client::ClusterClient;
-use fabric::v1::session_question::Wanted;
-use fabric::v1::{SessionPage, StatusRequest};
-use node::admin::VERSION;
+use fabric::v1::SessionPage;
+use fabric::v1::node_question::Kind;
 use node::task::{Boxed, boxed};
+use reports::Survey;
 
-use super::running::{CHANGE_TIMEOUT, REPORT_TIMEOUT, Running, decided};
+use super::running::{CHANGE_TIMEOUT, Running, decided};
 
 impl Running {
     /// `request` was read from `call`.
@@ -61,9 +58,11 @@ impl Running {
                         limit: u32::try_from(limit + 1).unwrap_or(u32::MAX),
                         stream: stream.map(|key| key.path()).unwrap_or_default(),
                     };
-                    let edges = self.edges(Wanted::Page(page)).await;
+                    let pages = self.reports.ask_edges(Kind::Sessions(page)).await;
                     Ok(routes::ListClients::reply(api::live::clients(
-                        &edges, limit,
+                        &pages.by_edge,
+                        &pages.silent,
+                        limit,
                     )))
                 }
                 Request::Kick(Whom::Client(id), seconds) => {
@@ -128,9 +127,7 @@ impl Running {
                 }
                 Request::Jobs => {
                     self.catch_up().await;
-                    Ok(routes::ListJobs::reply(
-                        self.jobs.list(&self.known().await).await,
-                    ))
+                    Ok(routes::ListJobs::reply(self.jobs.list(&self.known().await)))
                 }
                 Request::AddRule(rule) => {
                     if let Some(refusal) = self.ask_to_confirm(&rule) {
@@ -177,30 +174,17 @@ impl Running {
         &self,
         show: &(dyn Fn(&Live<'_>) -> Result<T, Error> + Sync),
     ) -> Result<T, Error> {
-        let (published, edges) = tokio::join!(
+        self.reports.until_caught_up().await;
+        let (published, view) = tokio::join!(
             self.raft.streams(usize::MAX),
-            self.edges(Wanted::Summary(true))
+            self.reports.view(Survey::EDGES)
         );
-        show(&Live::new(&published?, &edges, &self.known().await))
+        show(&Live::new(&published?, &Edges::from(&view), &view.into()))
     }
 
     pub(super) async fn nodes(&self) -> Result<Nodes, Error> {
-        let others = self.others(REPORT_TIMEOUT, |origin| {
-            boxed(async move {
-                ClusterClient::new(origin)
-                    .status(StatusRequest::default())
-                    .await
-            })
-        });
-        let (others, edges) = tokio::join!(others, self.edges(Wanted::Summary(true)));
-        let mut versions: BTreeMap<_, _> = others
-            .into_iter()
-            .filter_map(|(name, status)| Some((name, status.ok()?.into_inner().version)))
-            .collect();
-        let status = self.raft.status(false).await?;
-        versions.insert(status.name.clone(), VERSION.to_owned());
-        let draining = self.problems.with(|node, now| node.draining(now));
-        Ok(api::cluster::nodes(&status, &versions, &edges, &draining))
+        let view = self.reports.view(Survey::NODES).await;
+        Ok(api::cluster::nodes(&self.raft.status(false).await?, &view))
     }
 
     /// There may be millions of objects, so they are read on another thread.

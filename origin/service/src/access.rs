@@ -1,6 +1,5 @@
 //! The access service: tells edges the keys and bans of operators, and changes them.
 
-use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::str::FromStr as _;
 use std::time::Duration;
@@ -12,7 +11,6 @@ use fabric::limits::ACCESS_KEYS_MAX;
 use fabric::v1::access_change::Change as Asked;
 use fabric::v1::access_client::AccessClient;
 use fabric::v1::access_server::{self, AccessServer};
-use fabric::v1::session_question::Wanted;
 use fabric::v1::{
     AccessBan, AccessChange, AccessChanged, AccessKey, AccessState, AccessWatch, IssueKey,
 };
@@ -27,7 +25,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::forward::{forwarded, is_forwarded, leader};
 use super::slots::Slots;
-use crate::fms::Witnesses;
+use crate::reports::Reports;
 use origin_config::limits::Limits;
 use origin_raft::{self as raft, Changed, DiskFault, Leadership, RaftHandle, unix_seconds};
 
@@ -37,7 +35,7 @@ pub struct Service {
     raft: RaftHandle,
     lead: watch::Receiver<Leadership>,
     watches: Slots,
-    witnesses: Witnesses,
+    reports: Reports,
 }
 
 /// Messages that wait for an edge. The next change is computed when it has taken the one before.
@@ -62,7 +60,7 @@ impl Service {
     pub fn new(
         raft: RaftHandle,
         lead: watch::Receiver<Leadership>,
-        witnesses: Witnesses,
+        reports: Reports,
         limits: &Limits,
     ) -> Self {
         let watches = Slots::per_link(limits);
@@ -70,7 +68,7 @@ impl Service {
             raft,
             lead,
             watches,
-            witnesses,
+            reports,
         }
     }
 
@@ -111,8 +109,9 @@ impl Service {
         if !is_stream || ban.seconds == 0 {
             return Ok(());
         }
-        let answers = self.witnesses.ask_sessions(Wanted::Summary(true)).await;
-        let mut publishes = answers.values().flatten().flat_map(|it| &it.sessions);
+        let view = self.reports.view(reports::Survey::EDGES).await;
+        let activities = view.edges().flat_map(|(_, it)| &it.activity);
+        let mut publishes = activities.flat_map(|it| &it.publishes);
         let is_meant = |path: &str| {
             model::StreamKey::at_path(model::VhostName::default_vhost(), path)
                 .is_ok_and(|it| it.is_called(&ban.whom))
@@ -123,21 +122,6 @@ impl Service {
             )),
             false => Ok(()),
         }
-    }
-
-    /// Waits until the edges have carried out the changes up to an entry. Returns those that have not in time.
-    async fn unconfirmed(&self, entry: u64) -> Vec<String> {
-        let (asked, began) = (self.witnesses.edges(), Instant::now());
-        let answers = self.witnesses.ask_sessions(Wanted::Enforced(entry)).await;
-        // An edge that has shut down fails at once, and has no clients. One that is frozen lets the question time out.
-        let has_waited = began.elapsed() >= Witnesses::TIMEOUT;
-        let is_late = |edge: &String| match answers.get(edge) {
-            Some(answer) => answer.as_ref().is_some_and(|it| it.is_late),
-            None => has_waited,
-        };
-        let mut late: BTreeSet<_> = asked.into_iter().filter(is_late).collect();
-        late.extend(self.witnesses.frozen().keys().cloned());
-        late.into_iter().collect()
     }
 
     async fn try_change(
@@ -263,7 +247,8 @@ impl access_server::Access for Service {
         loop {
             let mut done = self.try_change(&came, asked.clone()).await;
             if let Some(changed) = done.as_mut().ok().filter(|_| !is_forwarded(&came)) {
-                changed.get_mut().unconfirmed = self.unconfirmed(changed.get_ref().changed).await;
+                changed.get_mut().unconfirmed =
+                    self.reports.unconfirmed(changed.get_ref().changed).await;
             }
             let is_late = is_forwarded(&came) || started.elapsed() >= LEADER_PATIENCE;
             match done {

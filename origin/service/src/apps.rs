@@ -13,7 +13,6 @@ use fabric::v1::{
     EdgeAnswer, EdgeQuestion, FromApps, IngestFrame, IngestReport, PipeData, ToApp, ToApps,
 };
 use model::{AppInstance, AppName, InstanceName, NameError, VhostName};
-use node::metrics::Metrics;
 use node::shutdown::Drain;
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
@@ -21,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::slots::Slots;
-use crate::fms::{Witnesses, machine};
+use crate::reports::Reports;
 use origin_apps::{Apps, ClientRef, EdgeLink, Inbox, ToInstance};
 use origin_config::limits::Limits;
 
@@ -40,8 +39,8 @@ const OUT_QUEUE: usize = 4;
 #[derive(Clone)]
 pub struct Service {
     apps: Apps,
-    witnesses: Witnesses,
-    metrics: Metrics,
+    /// Last needed for release 0.4.0.
+    reports: Reports,
     links: Arc<AtomicU64>,
     stopped: Drain,
     serving: Slots,
@@ -50,17 +49,11 @@ pub struct Service {
 
 impl Service {
     /// Serves until `stopped`.
-    pub fn new(
-        apps: Apps,
-        (witnesses, metrics): (Witnesses, Metrics),
-        stopped: Drain,
-        limits: &Limits,
-    ) -> Self {
+    pub fn new(apps: Apps, reports: Reports, stopped: Drain, limits: &Limits) -> Self {
         let links = Arc::default();
         Self {
             apps,
-            witnesses,
-            metrics,
+            reports,
             links,
             stopped,
             serving: Slots::per_link(limits),
@@ -240,25 +233,27 @@ impl AppsService for Service {
     async fn report(&self, request: Request<AppsQuery>) -> Result<Response<AppsReport>, Status> {
         let query = request.into_inner();
         let mut report = self.apps.report(query.after);
+        // Last needed for release 0.4.0.
         if query.metrics {
             report.lines.clear();
-            report.metrics = self.metrics.brief().await;
-            report.machine = Some(machine());
+            let own = self.reports.own_statistics().await;
+            (report.metrics, report.machine) = (own.metrics, own.machine);
         }
         Ok(Response::new(report))
     }
 
+    /// Last needed for release 0.4.0.
     async fn attend(
         &self,
         request: Request<Streaming<EdgeAnswer>>,
     ) -> Result<Response<Self::AttendStream>, Status> {
         let slot = self.attending.take()?;
         let (out, questions) = mpsc::channel(OUT_QUEUE);
-        let (witnesses, stopped) = (self.witnesses.clone(), self.stopped.clone());
+        let (reports, stopped) = (self.reports.clone(), self.stopped.clone());
         let incoming = request.into_inner();
         node::task::spawn(async move {
             tokio::select! {
-                () = witnesses.attend(incoming, out) => {}
+                _ = reports.attend_earlier_edge(incoming, out) => {}
                 () = stopped.draining() => {}
             }
         });

@@ -18,6 +18,7 @@ use node::link::Address;
 use tonic::{Request, Response, Status};
 
 use super::forward::{forwarded, leader};
+use super::reports::CARRIED_MAX;
 use hub::Hub;
 use origin_raft::{Change, Changed, RaftHandle, ask};
 use origin_recorder::Repair;
@@ -29,9 +30,6 @@ pub struct Service {
     hub: Arc<Hub>,
     repair: Repair,
 }
-
-/// Streams in one answer: as many as a person looks through, and some 100 KiB.
-const STREAMS_MAX: usize = 1000;
 
 /// How often the members are compared with those that edges know.
 const MEMBERS_EVERY: Duration = Duration::from_millis(500);
@@ -130,8 +128,9 @@ impl Cluster for Service {
         let mut status = self.raft.status(digest).await?;
         status.copies = Some(copies);
         node::admin::VERSION.clone_into(&mut status.version);
+        // Last needed for release 0.4.0.
         if live {
-            status.streams = self.hub.live(STREAMS_MAX);
+            status.streams = self.hub.live(CARRIED_MAX);
             let edges = self.hub.links().edges().into_iter();
             let edges = edges.map(|(edge, load)| LiveEdge {
                 name: edge.to_string(),

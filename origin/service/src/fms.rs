@@ -1,14 +1,13 @@
 //! The administration API of Flash Media Server, for tools that were written for it.
 //!
 //! ```text
-//!   tool ──HTTP, RTMP──▶ listener ─▶ methods ─▶ census ══ questions ══▶ all edges, by the links that they have made
-//!                          users      figures      └═══════════════════▶ the other origins
+//!   tool ──HTTP, RTMP──▶ listener ─▶ methods ─▶ statistics ─▶ reports ══▶ all edges and origins
+//!                          users      figures
 //! ```
 //!
 //! Any origin answers for the whole cluster. [`info`] is the form of every answer.
 
 mod arguments;
-mod census;
 mod figures;
 mod http;
 mod info;
@@ -16,8 +15,8 @@ mod listener;
 mod logs;
 mod methods;
 mod rtmp;
+mod statistics;
 mod users;
-mod witnesses;
 
 use std::io;
 use std::net::SocketAddr;
@@ -26,10 +25,9 @@ use std::path::{Path, PathBuf};
 use tokio::net::TcpListener;
 use tracing::warn;
 
-pub use self::census::{Cluster, machine};
 use self::methods::Methods;
+pub use self::statistics::Cluster;
 use self::users::Users;
-pub use self::witnesses::Witnesses;
 use origin_config as config;
 
 /// The bound port.

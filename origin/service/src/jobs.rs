@@ -156,19 +156,10 @@ impl Service {
         }
     }
 
-    /// The jobs that no worker can run, with the reason.
-    pub fn without_worker(&self) -> Vec<(Subject, String)> {
+    /// Every job with its worker and state, for the [view](reports::View) of the cluster.
+    pub fn states(&self) -> Vec<reports::Job> {
         let state = self.state();
-        let all = state.scheduler.list().into_iter();
-        // The viewers' edge reports a missing conversion, together with the setting of the encoder.
-        all.filter(|it| !it.is_held && jobs::conversion::Conversion::named(&it.id.rule).is_none())
-            .filter_map(|it| {
-                Some((
-                    Subject::job(&it.id.rule, &it.id.stream),
-                    it.worker.err()?.to_owned(),
-                ))
-            })
-            .collect()
+        state.scheduler.list().into_iter().map(Into::into).collect()
     }
 
     /// The jobs that a limit or a back-off keeps from starting.
@@ -199,10 +190,14 @@ impl Service {
         all.collect()
     }
 
-    /// For the admin API.
-    pub async fn list(&self, known: &Known) -> api::response::Rules {
+    /// Makes the rules and jobs follow the Raft log now, so that a request sees the change before it.
+    pub async fn refresh(&self) {
         self.load();
         drop(self.schedule(None).await);
+    }
+
+    /// For the admin API. `known` was read after [`Self::refresh`].
+    pub fn list(&self, known: &Known) -> api::response::Rules {
         api::jobs::list(&self.state().scheduler, known)
     }
 

@@ -17,6 +17,7 @@ pub mod media;
 pub mod peers;
 pub mod raft;
 pub mod recordings;
+pub mod reports;
 pub mod shared;
 mod slots;
 pub mod tunnels;

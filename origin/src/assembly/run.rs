@@ -15,7 +15,6 @@ use tower::util::MapResponseLayer;
 
 use super::{Origin, RunError};
 use crate::metrics;
-use crate::watching;
 use crate::watching::Watched;
 use hub::Hub;
 use origin_apps::Apps;
@@ -23,8 +22,9 @@ use origin_operators::{Backups, Running};
 use origin_raft::{Input, Leadership, MemberState, RaftHandle};
 use origin_recorder::Recorder;
 use origin_service as service;
-use origin_service::fms::{self, Witnesses};
+use origin_service::fms;
 use origin_service::peers::SharedDirectory;
+use origin_service::reports::{OwnParts, Reports, Sources};
 
 /// Timeout for closing connections after the drain.
 const CLOSING: Duration = Duration::from_secs(2);
@@ -115,11 +115,22 @@ impl Origin {
             node::budget::Budget::of_process(config.limits.memory),
         );
         metrics::of_apps(&metrics, apps.clone());
-        let witnesses = Witnesses::default();
+        let limits = &config.limits;
+        let jobs = service::jobs::Service::new(raft.clone(), stopped.clone(), limits);
+        let sources = Sources {
+            raft: raft.clone(),
+            lead: lead.clone(),
+            problems: problems.clone(),
+            jobs: jobs.clone(),
+            own: OwnParts {
+                hub: hub.clone(),
+                apps: apps.clone(),
+                metrics: metrics.clone(),
+            },
+        };
+        let reports = Reports::new(sources, stopped.clone(), limits);
         if let Some(port) = fms_admin {
-            let parts = (raft.clone(), hub.clone());
-            let cluster =
-                fms::Cluster::new(parts, (apps.clone(), witnesses.clone()), metrics.clone());
+            let cluster = fms::Cluster::new(raft.clone(), apps.clone(), reports.clone());
             admin_server.spawn(node::task::boxed(async move {
                 port.serve(cluster).await;
                 Ok(())
@@ -130,14 +141,12 @@ impl Origin {
         reporting.spawn(node::task::boxed(members));
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
-        let limits = &config.limits;
         let access =
-            service::access::Service::new(raft.clone(), lead.clone(), witnesses.clone(), limits);
+            service::access::Service::new(raft.clone(), lead.clone(), reports.clone(), limits);
         let recordings =
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
-        let reports = (witnesses.clone(), metrics.clone());
-        let scripts = service::apps::Service::new(apps.clone(), reports, stopped.clone(), limits);
-        let jobs = service::jobs::Service::new(raft.clone(), stopped.clone(), limits);
+        let scripts =
+            service::apps::Service::new(apps.clone(), reports.clone(), stopped.clone(), limits);
         metrics::of_jobs(&metrics, jobs.clone(), lead.clone());
         reporting.spawn(node::task::boxed(jobs.clone().run(lead.clone())));
         let watched = Watched {
@@ -146,6 +155,7 @@ impl Origin {
             hub: hub.clone(),
             recorder: recorder.clone(),
             jobs: jobs.clone(),
+            reports: reports.clone(),
             certificate: tls.as_ref().map(node::link::Mutual::identity),
             health: probes,
         };
@@ -155,11 +165,7 @@ impl Origin {
         );
         watched.watch(&config, &problems, &mut reporting);
         let (mut telling, told) = (JoinSet::new(), Drain::new());
-        telling.spawn(node::task::boxed(
-            problems
-                .clone()
-                .report(watching::links(raft.clone()), told.clone()),
-        ));
+        telling.spawn(reports.report_to_others(told.clone()));
         if let Some(webhook) = webhook {
             telling.spawn(node::task::boxed(
                 webhook.run(problems.clone(), told.clone()),
@@ -170,8 +176,7 @@ impl Origin {
             jobs: jobs.clone(),
             raft: raft.clone(),
             lead: lead.clone(),
-            hub: hub.clone(),
-            witnesses,
+            reports: reports.clone(),
             access: access.clone(),
             recordings: recordings.clone(),
             apps: scripts.clone(),
@@ -211,6 +216,7 @@ impl Origin {
             ))
             .add_service(service::leases::Service::server(raft.clone()))
             .add_service(jobs.server())
+            .add_service(reports.server())
             .add_service(access.server())
             .serve_with_incoming_shutdown(listener.incoming(), stopped.draining());
         tokio::pin!(grpc);

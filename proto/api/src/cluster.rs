@@ -1,10 +1,8 @@
 //! The nodes of a cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use messages::v1::{ClusterStatus, Member};
+use reports::View;
 
-use crate::live::Edges;
 use crate::owned;
 use crate::response::{Edge, Nodes, Origin, Overview, RaftRole};
 
@@ -25,37 +23,35 @@ pub const fn role(status: &ClusterStatus, member: &Member) -> RaftRole {
     }
 }
 
-/// All nodes, as the origin with this status sees them. `versions` has those of the origins that have answered, by name.
+/// All nodes, as the origin with this status sees them. `view` has the activity of the nodes that have answered.
 #[must_use]
-pub fn nodes(
-    status: &ClusterStatus,
-    versions: &BTreeMap<String, String>,
-    edges: &Edges,
-    draining: &BTreeSet<String>,
-) -> Nodes {
-    let origin = |member: &Member| Origin {
-        name: member.name.clone(),
-        address: owned(&member.address),
-        role: role(status, member).into(),
-        up: versions.contains_key(&member.name),
-        draining: draining.contains(&member.name),
-        version: versions.get(&member.name).cloned(),
+pub fn nodes(status: &ClusterStatus, view: &View) -> Nodes {
+    let draining = view.draining();
+    let origin = |member: &Member| {
+        let answered = view
+            .nodes
+            .get(&member.name)
+            .filter(|it| it.activity.is_some());
+        Origin {
+            name: member.name.clone(),
+            address: owned(&member.address),
+            role: role(status, member).into(),
+            up: answered.is_some(),
+            draining: draining.contains(&member.name),
+            version: answered.map(|it| it.summary.version.clone()),
+        }
     };
-    let answered = edges.answers.iter().map(|(name, it)| (name, Some(it)));
-    let mut all: Vec<_> = answered
-        .chain(edges.silent.iter().map(|name| (name, None)))
-        .collect();
-    all.sort_by_key(|(name, _)| *name);
-    let edges = all.into_iter().map(|(name, answer)| {
+    let edges = view.edges().map(|(name, edge)| {
+        let answer = edge.activity.as_deref();
         let site = answer.and_then(|it| it.site.as_ref());
         let port = |port: u32| (port > 0).then_some(port);
         Edge {
-            name: name.clone(),
+            name: name.to_owned(),
             up: answer.is_some(),
             draining: draining.contains(name),
             version: site.map(|it| it.version.clone()),
-            publishers: answer.map(|it| it.sessions.len()),
-            viewers: answer.map(crate::viewers::at_edge),
+            publishers: answer.map(|it| it.publishes.len()),
+            viewers: answer.map(reports::viewers::at_edge),
             rtmp_port: site.and_then(|it| port(it.rtmp_port)),
             rtmps_port: site.and_then(|it| port(it.rtmps_port)),
             srt_port: site.and_then(|it| port(it.srt_port)),

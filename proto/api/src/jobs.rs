@@ -2,7 +2,7 @@
 
 use ::problems::{Problem, Severity};
 use jobs::wire::{Failure, Link, State, Status};
-use jobs::{Kind, Listed, Scheduler};
+use jobs::{Kind, Scheduler};
 
 use crate::owned;
 use crate::problems::Known;
@@ -12,12 +12,13 @@ use crate::response::{ErrorBody, ErrorCode, Job, JobError, JobState, Rule, Rules
 #[must_use]
 pub fn list(scheduler: &Scheduler, known: &Known) -> Rules {
     let problems = known.by_stream();
-    let listed = scheduler.list();
-    let mut jobs = listed.iter().peekable();
     let rules = scheduler.rules().iter().map(|it| {
-        let own = std::iter::from_fn(|| jobs.next_if(|job| job.id.rule == it.name));
+        let first = known.jobs.partition_point(|job| job.id.rule < it.name);
+        let own = known.jobs[first..]
+            .iter()
+            .take_while(|job| job.id.rule == it.name);
         let show =
-            |listed: &Listed<'_>| job(listed, it.kind, problems.get(listed.id.stream.as_str()));
+            |listed: &reports::Job| job(listed, it.kind, problems.get(listed.id.stream.as_str()));
         Rule {
             name: it.name.clone(),
             kind: it.kind.into(),
@@ -51,12 +52,12 @@ pub fn unconfirmed(host: &str) -> ErrorBody {
 }
 
 /// `problems` are those of the job's stream.
-fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Job {
-    let mut status = listed.status.cloned().unwrap_or_else(|| Status {
+fn job(listed: &reports::Job, kind: Kind, problems: Option<&Vec<&Problem>>) -> Job {
+    let mut status = listed.status.clone().unwrap_or_else(|| Status {
         id: listed.id.clone(),
         ..Status::default()
     });
-    if let (Err(why), false) = (listed.worker, listed.is_held) {
+    if let (Err(why), false) = (&listed.worker, listed.is_held) {
         (status.state, status.error) = (State::Waiting, Some(Failure::new("no_worker", why)));
     }
     // A fallback covers only an encoder that its worker has seen. The default fallback stays idle here, because any
@@ -86,7 +87,7 @@ fn job(listed: &Listed<'_>, kind: Kind, problems: Option<&Vec<&Problem>>) -> Job
     };
     Job {
         stream: status.id.stream,
-        edge: listed.worker.ok().map(str::to_owned),
+        edge: listed.worker.clone().ok(),
         state: state.into(),
         problems: own.into_iter().copied().collect(),
         since: status.since,
@@ -138,10 +139,10 @@ mod tests {
             stream: "live/a".to_owned(),
         };
         let state = |status: Option<&Status>| {
-            let listed = Listed {
-                id: &id,
-                worker: Ok("edge-0"),
-                status,
+            let listed = reports::Job {
+                id: id.clone(),
+                worker: Ok("edge-0".to_owned()),
+                status: status.cloned(),
                 is_held: false,
             };
             job(&listed, Kind::Fallback, None).state

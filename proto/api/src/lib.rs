@@ -37,7 +37,6 @@ pub mod routes;
 pub mod sessions;
 pub mod settings;
 pub mod state;
-mod viewers;
 mod word;
 
 use tonic::{Code, Status};

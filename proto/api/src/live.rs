@@ -1,18 +1,20 @@
 //! Live streams and their clients. The log says what is published; edges know the rest.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use ::audience::{Observation, Published, SOURCE, Segment, Source, Traffic, Viewers};
 use ::problems::{Code, OnAir, Problem};
 use ledger::claim::StreamState;
-use messages::v1::{Encoder, Session, SessionAnswer};
+use messages::v1::{Encoder, NodeActivity, NodeAnswer, Session};
 use model::StreamKey;
+use reports::View;
+use reports::viewers::{self, Report, rounded};
 
 use crate::problems::Known;
 use crate::response::{
     self, Audio, Client, ClientRole, Clients, Overview, SrtLink, Streams, Video, Warning,
 };
-use crate::viewers::{self, Report, rounded};
 use crate::{ClientId, Error, Page, owned, some};
 
 /// The protocol of a publish that is a pull.
@@ -58,13 +60,26 @@ pub fn check_confirmed(unconfirmed: &[String]) -> Result<(), Error> {
     }
 }
 
-/// What the edges have answered to one question.
+/// The activity of the edges.
 #[derive(Clone, Debug, Default)]
 pub struct Edges {
     /// By name.
-    pub answers: BTreeMap<String, SessionAnswer>,
-    /// Edges that are linked and have not answered, such as those of an earlier release.
+    pub answers: BTreeMap<String, Arc<NodeActivity>>,
+    /// Edges that are connected and have not answered.
     pub silent: Vec<String>,
+}
+
+impl From<&View> for Edges {
+    fn from(view: &View) -> Self {
+        let mut edges = Self::default();
+        for (name, edge) in view.edges() {
+            match &edge.activity {
+                Some(activity) => drop(edges.answers.insert(name.to_owned(), activity.clone())),
+                None => edges.silent.push(name.to_owned()),
+            }
+        }
+        edges
+    }
 }
 
 /// The live streams of a moment.
@@ -93,7 +108,8 @@ impl<'a> Live<'a> {
         known: &'a Known,
     ) -> Self {
         let mut problems = known.by_stream();
-        let mut reports = viewers::by_stream(&edges.answers);
+        let mut reports =
+            viewers::by_stream(edges.answers.iter().map(|(name, it)| (&**name, &**it)));
         let named = published.iter().map(|(key, state)| {
             let path = key.clone().canonical().path();
             let stream = Stream {
@@ -107,7 +123,7 @@ impl<'a> Live<'a> {
         });
         let mut streams: BTreeMap<_, _> = named.collect();
         for (edge, answer) in &edges.answers {
-            for session in &answer.sessions {
+            for session in &answer.publishes {
                 let Some(stream) = streams.get_mut(&session.stream) else {
                     continue;
                 };
@@ -310,8 +326,8 @@ impl<'a> Stream<'a> {
 
 /// A page of clients. Each edge was asked for one more than `limit`.
 #[must_use]
-pub fn clients(edges: &Edges, limit: usize) -> Clients {
-    let all = edges.answers.iter();
+pub fn clients(pages: &BTreeMap<String, NodeAnswer>, silent: &[String], limit: usize) -> Clients {
+    let all = pages.iter();
     let mut all = all.flat_map(|(edge, answer)| answer.sessions.iter().map(move |it| (edge, it)));
     let shown: Vec<_> = all
         .by_ref()
@@ -321,7 +337,7 @@ pub fn clients(edges: &Edges, limit: usize) -> Clients {
     Clients {
         next: all.next().and(shown.last()).map(|last| last.id.clone()),
         clients: shown,
-        silent: edges.silent.clone(),
+        silent: silent.to_vec(),
     }
 }
 

@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ::problems::{Problem, Severity};
 use model::StreamKey;
+use reports::View;
 
 use crate::Page;
 use crate::response::{Health, ProblemPage, Problems, Verdict};
 
-/// What one node knows about the problems of the cluster.
+/// What one node knows about the problems and jobs of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
     /// The problems of all nodes that report.
@@ -17,6 +18,24 @@ pub struct Known {
     pub unreported: Vec<String>,
     /// The nodes that are shutting down. A planned stop is no problem, so it does not change the verdict.
     pub draining: BTreeSet<String>,
+    /// The origins that have shut down in order, and are expected back.
+    pub stopped: BTreeSet<String>,
+    /// See [`View::jobs`].
+    pub jobs: Vec<reports::Job>,
+}
+
+impl From<View> for Known {
+    fn from(view: View) -> Self {
+        // Only a leader finds the cluster-wide problems, and an outdated log may lack nodes.
+        let origins = (!view.is_current).then(|| "origins".to_owned());
+        Self {
+            unreported: view.unreported().into_iter().chain(origins).collect(),
+            draining: view.draining(),
+            stopped: view.stopped(),
+            problems: view.problems,
+            jobs: view.jobs,
+        }
+    }
 }
 
 impl Known {
@@ -43,6 +62,7 @@ impl Known {
             info: count(Severity::Info),
             unreported: self.unreported.clone(),
             draining: self.draining.clone(),
+            stopped: self.stopped.clone(),
         }
     }
 

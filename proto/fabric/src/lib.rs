@@ -22,7 +22,8 @@
 //! origins, and `Cluster` is for operators. The content of their messages is opaque here; the
 //! `.proto` files say why. `Peers` reports to origins which edge has which RTMFP peer, and carries
 //! introductions between edges. `Tunnels` carries requests of RTMPT between edges. `Apps` connects clients with the
-//! scripts of their applications. `Jobs` offers pushes, pulls and transcodes to edges.
+//! scripts of their applications. `Jobs` offers pushes, pulls and transcodes to edges. `Reports` tells origins
+//! what runs at each node.
 
 pub mod pieces;
 pub mod status;

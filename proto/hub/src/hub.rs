@@ -187,6 +187,7 @@ impl Hub {
                 edge,
                 bytes: locked.stats().bytes,
                 codecs: codecs.map(|it| u32::from_be_bytes(it.0)).collect(),
+                viewers: 0,
             })
         };
         // The map is not locked while the streams are.

@@ -160,6 +160,11 @@ impl Cursor {
         self.0.get(&source).copied().unwrap_or_default()
     }
 
+    /// Each source with the number of its last event.
+    pub fn positions(&self) -> impl Iterator<Item = (u32, u64)> {
+        self.0.iter().map(|(source, number)| (*source, *number))
+    }
+
     /// Moves past an event.
     pub fn pass(&mut self, event: &Event) {
         self.raise(event.source, event.number);
@@ -176,6 +181,16 @@ impl Cursor {
         let mut only = Self::default();
         only.raise(source, self.of(source));
         only
+    }
+}
+
+impl FromIterator<(u32, u64)> for Cursor {
+    fn from_iter<I: IntoIterator<Item = (u32, u64)>>(positions: I) -> Self {
+        let mut cursor = Self::default();
+        for (source, number) in positions {
+            cursor.raise(source, number);
+        }
+        cursor
     }
 }
 

@@ -19,7 +19,7 @@ pub fn run(input: &[u8]) {
     for line in input.split(|it| *it == b'\n') {
         now.uptime += Duration::from_secs(4);
         now.wall_ms += 4_000;
-        if let Some(report) = Report::decode(line) {
+        if let Ok(report) = serde_json::from_slice::<Report>(line) {
             node.handle_report(report, now);
         }
         node.observe(node.inspection(now), Some(&Lead::default()));

@@ -48,6 +48,6 @@ pub use self::inspection::{Finding, Inspection, Now, Settings};
 pub use self::journal::{Batch, EVENTS_MAX};
 pub use self::monitor::Change;
 pub use self::node::{Identity, Node};
-pub use self::peers::{HeldBack, Lead, Published};
+pub use self::peers::{HeldBack, Lead, Presence, Published, UNHEARD};
 pub use self::problem::{Problem, Subject};
 pub use self::wire::{Receipt, Report};

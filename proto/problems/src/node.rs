@@ -1,14 +1,13 @@
 //! The problems and events of one edge or origin.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::event::{Cursor, Event, Happening, Tracing};
 use crate::inspection::{Inspection, Now, Settings};
 use crate::journal::{Batch, Journal, SHORT_MS};
 use crate::monitor::{Change, Monitor};
-use crate::peers::{Lead, Peers};
+use crate::peers::{Lead, Peers, Presence};
 use crate::problem::Problem;
 use crate::wire::{Receipt, Report};
 
@@ -62,6 +61,12 @@ impl Node {
             is_leader: false,
             is_leaving: false,
         }
+    }
+
+    /// Who this node is.
+    #[must_use]
+    pub const fn identity(&self) -> &Identity {
+        &self.identity
     }
 
     /// An empty inspection, for the parts to fill.
@@ -143,6 +148,12 @@ impl Node {
         self.is_leaving = true;
     }
 
+    /// Whether this node is shutting down.
+    #[must_use]
+    pub const fn is_leaving(&self) -> bool {
+        self.is_leaving
+    }
+
     // ----- between nodes
 
     /// The next report to an origin. `receipt` is that origin's last answer; without one, the report has no events.
@@ -191,6 +202,13 @@ impl Node {
         }
     }
 
+    /// The last connection on which a node has reported is closed. A node that was draining has then ended.
+    pub fn handle_disconnect(&mut self, node: &str) {
+        if let Some(peer) = self.peers.all.get_mut(node) {
+            peer.is_disconnected = true;
+        }
+    }
+
     /// Takes an origin's answer to a report. Returns whether that origin lacks something, so that the next report is due.
     pub fn handle_receipt(&mut self, receipt: &Receipt) -> bool {
         self.note_delivered(&receipt.delivered);
@@ -212,7 +230,7 @@ impl Node {
             .peers
             .all
             .values()
-            .filter(|it| it.is_heard(now, &self.settings));
+            .filter(|it| it.reports(now, &self.settings));
         let own = self.own_problems().map(|(it, _)| it);
         let mut all: Vec<_> = own
             .chain(heard.flat_map(|it| &it.problems))
@@ -224,21 +242,16 @@ impl Node {
         all
     }
 
-    /// Whether the problems of a node are known here, or its silence is expected.
-    #[must_use]
-    pub fn knows(&self, node: &str, now: Now) -> bool {
-        let peer = self.peers.all.get(node);
-        node == self.identity.name
-            || peer.is_some_and(|it| it.is_leaving || it.is_heard(now, &self.settings))
-    }
-
-    /// The nodes that are shutting down and still report, by name. This node may be one of them.
-    #[must_use]
-    pub fn draining(&self, now: Now) -> BTreeSet<String> {
+    /// This node and those that have reported to it lately: name, whether it is an origin, and presence.
+    pub fn nodes(&self, now: Now) -> impl Iterator<Item = (&str, bool, Presence)> {
+        let own = match self.is_leaving {
+            true => Presence::Draining,
+            false => Presence::Running,
+        };
         let peers = self.peers.all.iter();
-        let peers = peers.filter(|(_, it)| it.is_leaving && it.is_heard(now, &self.settings));
-        let own = self.is_leaving.then_some(&self.identity.name);
-        peers.map(|(name, _)| name).chain(own).cloned().collect()
+        peers
+            .map(move |(name, it)| (&**name, it.is_origin, it.presence(now, &self.settings)))
+            .chain([(&*self.identity.name, self.identity.is_origin, own)])
     }
 
     /// The position after the newest event.
@@ -268,7 +281,7 @@ impl Node {
         let own = (self.is_leaving, &self.identity.name);
         let mut senders = self.peers.all.iter().filter(|(_, it)| it.has_webhook);
         let is_another = senders
-            .any(|(name, it)| it.is_heard(now, &self.settings) && (it.is_leaving, name) < own);
+            .any(|(name, it)| it.reports(now, &self.settings) && (it.is_leaving, name) < own);
         if is_another
             || !self.identity.has_webhook
             || now.uptime < WEBHOOK_DELAY && !self.is_leaving

@@ -43,6 +43,20 @@ pub struct Published {
     pub edge: String,
 }
 
+/// What the reports of a node say about its process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Presence {
+    /// The node reports.
+    Running,
+    /// The node reports that it is shutting down.
+    Draining,
+    /// The node has ended after draining. An origin is expected back within [`Settings::long_stall`].
+    Stopped,
+    /// The node has not reported for [`Settings::stall`], so its problems are unknown.
+    #[default]
+    Silent,
+}
+
 #[derive(Debug, Default)]
 pub(crate) struct Peers {
     pub(crate) all: BTreeMap<String, Peer>,
@@ -60,6 +74,8 @@ pub(crate) struct Peer {
     pub(crate) is_origin: bool,
     pub(crate) has_webhook: bool,
     pub(crate) is_leaving: bool,
+    /// The node's connection has closed since the last report.
+    pub(crate) is_disconnected: bool,
     /// Its clock minus ours.
     offset_ms: i64,
     revision: Option<u64>,
@@ -70,12 +86,27 @@ pub(crate) struct Peer {
 const SKEW_MS: u64 = 5_000;
 
 /// A node without a report for this long does not speak for its streams. The Raft log frees their names later than that.
-const UNHEARD: Duration = Duration::from_secs(3);
+pub const UNHEARD: Duration = Duration::from_secs(3);
 
 /// An edge has been silent for about this long when the leader records the ends of its streams.
 const EDGE_LEASE: Duration = Duration::from_secs(7);
 
 impl Peer {
+    pub(crate) fn presence(&self, now: Now, settings: &Settings) -> Presence {
+        match (self.is_leaving, self.is_heard(now, settings)) {
+            (false, true) => Presence::Running,
+            (false, false) => Presence::Silent,
+            (true, true) if !self.is_disconnected => Presence::Draining,
+            (true, _) => Presence::Stopped,
+        }
+    }
+
+    /// Whether the node's last report still applies.
+    pub(crate) fn reports(&self, now: Now, settings: &Settings) -> bool {
+        let presence = self.presence(now, settings);
+        matches!(presence, Presence::Running | Presence::Draining)
+    }
+
     pub(crate) fn is_heard(&self, now: Now, settings: &Settings) -> bool {
         let timeout = if self.is_leaving {
             UNHEARD
@@ -98,7 +129,7 @@ impl Peers {
         }
         (peer.source, peer.heard) = (report.source, now.uptime);
         (peer.is_origin, peer.has_webhook) = (report.is_origin, report.has_webhook);
-        peer.is_leaving = report.is_leaving;
+        (peer.is_leaving, peer.is_disconnected) = (report.is_leaving, false);
         peer.offset_ms = report.wall_ms.wrapping_sub(now.wall_ms).cast_signed();
         peer.revision
     }

@@ -1,4 +1,6 @@
-//! Messages between a node and an origin, as JSON. A later release may add fields that have defaults.
+//! What a node and an origin exchange about problems and events. The crate `reports` encodes both messages.
+//!
+//! Only nodes of 0.4.0 need their JSON form. Last needed for release 0.4.0.
 
 use serde::{Deserialize, Serialize};
 
@@ -9,21 +11,26 @@ use crate::problem::Problem;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    pub(crate) node: String,
-    pub(crate) source: u32,
-    pub(crate) is_origin: bool,
-    pub(crate) has_webhook: bool,
+    /// The node's name.
+    pub node: String,
+    /// See [`Identity::source`](crate::Identity::source).
+    pub source: u32,
+    /// Whether other nodes report to this node.
+    pub is_origin: bool,
+    /// Whether the node can send events to the webhook.
+    pub has_webhook: bool,
     /// The node is shutting down, so its silence will be no surprise.
-    pub(crate) is_leaving: bool,
-    pub(crate) wall_ms: u64,
+    pub is_leaving: bool,
+    /// The node's clock.
+    pub wall_ms: u64,
     /// Names the node's list of problems.
-    pub(crate) revision: u64,
+    pub revision: u64,
     /// That list, unless the origin has it.
-    pub(crate) problems: Option<Vec<Problem>>,
+    pub problems: Option<Vec<Problem>>,
     /// Events that the origin lacks.
-    pub(crate) events: Vec<Event>,
+    pub events: Vec<Event>,
     /// The events that the webhook has taken. Edges keep their part, so that a restarted origin does not send it again.
-    pub(crate) delivered: Cursor,
+    pub delivered: Cursor,
 }
 
 /// What an origin has of a node.
@@ -31,27 +38,9 @@ pub struct Report {
 #[serde(default)]
 pub struct Receipt {
     /// The revision of the node's problems; `None` if the origin has none.
-    pub(crate) revision: Option<u64>,
-    pub(crate) events: Cursor,
-    pub(crate) delivered: Cursor,
+    pub revision: Option<u64>,
+    /// The newest events that the origin has.
+    pub events: Cursor,
+    /// See [`Report::delivered`].
+    pub delivered: Cursor,
 }
-
-macro_rules! json {
-    ($($name:ident),*) => {$(
-        impl $name {
-            /// As JSON.
-            #[must_use]
-            pub fn encode(&self) -> bytes::Bytes {
-                serde_json::to_vec(self).unwrap_or_default().into()
-            }
-
-            /// Reads JSON.
-            #[must_use]
-            pub fn decode(bytes: &[u8]) -> Option<Self> {
-                serde_json::from_slice(bytes).ok()
-            }
-        }
-    )*};
-}
-
-json!(Report, Receipt);

@@ -156,6 +156,27 @@ impl<A: Clone + Ord> Members<A> {
         links.filter_map(|(address, (name, is_up))| is_up.then_some((address, name)))
     }
 
+    /// Every origin that the edge knows of, and whether a media link to it is up. Until the members are known, an address at
+    /// which no origin has answered stands for its origin.
+    #[must_use]
+    pub fn origins(&self) -> BTreeMap<String, bool>
+    where
+        A: std::fmt::Display,
+    {
+        let members = self.report.iter().flat_map(|it| it.members.keys());
+        let names = members.chain(self.links.values().map(|(name, _)| name));
+        let mut origins: BTreeMap<_, _> = names.map(|it| (it.to_string(), false)).collect();
+        origins.extend(self.linked().map(|(_, name)| (name.to_string(), true)));
+        if self.report.is_none() {
+            let unknown = self
+                .configured
+                .iter()
+                .filter(|at| !self.links.contains_key(at));
+            origins.extend(unknown.map(|at| (at.to_string(), false)));
+        }
+        origins
+    }
+
     /// The members that no configured address leads to.
     fn unlisted(&self) -> BTreeMap<OriginId, A> {
         let listed = self.linked().filter(|(at, _)| self.configured.contains(at));
@@ -220,6 +241,24 @@ mod tests {
 
     fn probes(members: &mut Members<u8>, now: Instant) -> Vec<Probe<u8>> {
         std::iter::from_fn(|| members.poll_probe(now)).collect()
+    }
+
+    #[test]
+    fn an_origin_without_a_link_is_still_known() {
+        let (mut members, now) = edge(&[10, 11]);
+        members.handle_link_up(11, name(1), now);
+        members.handle_link_down(&11, now);
+        let expected = [("origin-0", true), ("origin-1", false), ("origin-2", false)];
+        assert_eq!(
+            members.origins(),
+            expected
+                .map(|(name, is_up)| (name.to_owned(), is_up))
+                .into()
+        );
+
+        let mut starting = Members::default();
+        starting.handle_configured([10].into(), now);
+        assert_eq!(starting.origins(), [("10".to_owned(), false)].into());
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::time::Instant;
 use client::{Connection, Item, Options, PlayRequest, PlayStart, Target, Value};
 use parking_lot::Mutex;
 use selvage_cluster_tests::lab::caller::Caller;
+use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::{
     Cluster, Live, Pace, Process, SOON, Viewer, http, ports, until, until_costly, until_some,
@@ -32,7 +33,7 @@ Client.prototype.version = function() { trace('version 1'); return 1; }
 
 /// `ann` may do everything, `bob` what is about `chat`. The passwords are `s3cret` and `pa&ss word`, as `openssl passwd -6`
 /// hashes them.
-pub(super) const USERS: &str = "ann:$6$liZfuOYgBIUt3d2c$jG9BPSNwFWYDNZsynTX.wBwb8WGraC0.bU2EtfOvfqX4R1JktpH5aqkKE8ZEPYAJAN2s4wAYOOU0AXbVdXncL/:server\nbob:$6$Lg5k6Edy9CRQ1oMy$0t2dwXQVo3VV.4KhQ8Oqyt4Hrf06y5Xfe7zIMTQbDYSQ5XxP4GKILv0n4GpLxxmRFBE4dz4d7hmp70ldjMgLA/:chat\n";
+pub(crate) const USERS: &str = "ann:$6$liZfuOYgBIUt3d2c$jG9BPSNwFWYDNZsynTX.wBwb8WGraC0.bU2EtfOvfqX4R1JktpH5aqkKE8ZEPYAJAN2s4wAYOOU0AXbVdXncL/:server\nbob:$6$Lg5k6Edy9CRQ1oMy$0t2dwXQVo3VV.4KhQ8Oqyt4Hrf06y5Xfe7zIMTQbDYSQ5XxP4GKILv0n4GpLxxmRFBE4dz4d7hmp70ldjMgLA/:chat\n";
 
 /// Runs a script for each line of its input, a JSON list of arguments: starting Python takes longer than a call.
 const AGAIN_AND_AGAIN: &str = "import json, runpy, sys
@@ -484,4 +485,26 @@ fn consoles_follow_what_the_script_of_an_instance_says() {
             heard.iter().any(|line| line.starts_with("refused"))
         });
     }
+}
+
+#[test]
+fn consoles_hear_the_other_origins_while_one_does_not_answer() {
+    let mut administered = Administered::start(3, 1);
+    let room = administered.connect(0, "chat/room1");
+    let origins = &mut administered.cluster.origins;
+    let runs_script = |it: &Node| http::metric(it.http, "selvage_app_clients") == Some(1);
+    let at = until_some("an origin runs the script", SOON, || {
+        origins.iter().position(runs_script)
+    });
+    origins[(at + 1) % 3].process.freeze();
+    // The script may move to the third origin. Either way, one console depends on a call.
+    let consoles = [at, (at + 2) % 3].map(|origin| {
+        let port = administered.ports[origin];
+        follow(port, ["ann", "s3cret"], "logs/application/chat/room1")
+    });
+    until("both consoles hear the script", SOON, || {
+        room.call("version", []);
+        let has_heard = |lines: &[String]| lines.iter().any(|it| it.contains("version 1"));
+        consoles.iter().all(|console| has_heard(&console.lock()))
+    });
 }

@@ -36,13 +36,15 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("messages", &["media", "model"]),
     ("hub", &["flv", "ledger", "media", "messages", "model", "segment"]),
     ("fabric", &["messages", "model"]),
+    ("reports", &["jobs", "messages", "model", "problems"]),
     ("api", &[
-        "access", "amf", "audience", "jobs", "ledger", "messages", "model", "problems", "recording",
+        "access", "amf", "audience", "jobs", "ledger", "messages", "model", "problems", "recording", "reports",
     ]),
     // Processes. `node` has what they share, and no protocol.
     ("node", &["budget", "model", "problems"]),
     ("node-admin", &["api", "model", "node"]),
     ("node-lease", &["ledger", "model", "node"]),
+    ("node-reporter", &["fabric", "node", "problems", "reports"]),
     ("node-allocator", &["node"]),
     ("script", &["amf"]),
     ("webrtc", &["model"]),
@@ -82,7 +84,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("edge-http", &[
         "access", "amf", "api", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress",
         "edge-observe", "edge-runtime", "edge-transport", "fabric", "flv", "jobs", "media", "model", "node",
-        "node-admin", "recording", "segment", "webrtc",
+        "node-admin", "recording", "reports", "segment", "webrtc",
     ]),
     ("edge-session", &[
         "access", "amf", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
@@ -99,8 +101,8 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("edge", &[
         "access", "api", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
         "edge-ingest", "edge-jobs", "edge-observe", "edge-runtime", "edge-session", "edge-transport",
-        "fabric", "jobs", "ledger", "model", "node", "node-admin", "node-allocator", "problems", "relay",
-        "rtmfp", "session", "srt",
+        "fabric", "jobs", "ledger", "model", "node", "node-admin", "node-allocator", "node-reporter",
+        "problems", "relay", "reports", "rtmfp", "session", "srt",
     ]),
     // The origin.
     ("origin-config", &["access", "fabric", "hub", "ledger", "media", "model", "node", "script"]),
@@ -118,17 +120,17 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     ("origin-service", &[
         "access", "amf", "api", "fabric", "group", "hub", "jobs", "ledger", "media", "member", "model",
-        "node", "origin-apps", "origin-config", "origin-raft", "origin-recorder", "problems", "recording",
-        "rtmp", "script", "session",
+        "node", "node-reporter", "origin-apps", "origin-config", "origin-raft", "origin-recorder", "problems",
+        "recording", "reports", "rtmp", "script", "session",
     ]),
     ("origin-operators", &[
         "access", "api", "audience", "fabric", "hub", "jobs", "ledger", "model", "node", "node-admin",
-        "origin-apps", "origin-raft", "origin-recorder", "origin-service", "problems", "recording",
+        "origin-apps", "origin-raft", "origin-recorder", "origin-service", "problems", "recording", "reports",
     ]),
     ("origin", &[
         "api", "fabric", "flv", "hub", "member", "model", "node", "node-admin", "node-allocator",
         "origin-apps", "origin-config", "origin-operators", "origin-raft", "origin-recorder",
-        "origin-service", "problems", "script",
+        "origin-service", "problems", "reports", "script",
     ]),
     // The program.
     ("cli-exit", &["client", "model", "node"]),

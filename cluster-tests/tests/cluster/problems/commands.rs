@@ -55,9 +55,9 @@ fn nodes_and_doctor_name_a_draining_edge_until_it_has_ended() {
     let camera = Camera::start(site.public(1), "a");
     site.origins[0].until("/problems", |it| len(&it["unreported"]) == 0);
     site.cluster.edges[1].process.terminate();
-    let verdict = || site.cli("doctor").stdout.lines().next().unwrap().to_owned();
+    let verdict = |site: &Site| site.cli("doctor").stdout.lines().next().unwrap().to_owned();
     until("doctor names the edge", SOON, || {
-        verdict() == "OK: no warnings; draining: edge-1"
+        verdict(&site) == "OK: no warnings; draining: edge-1"
     });
     until_ok(SOON, || {
         let table = site.cli("nodes").well("nodes").stdout;
@@ -66,7 +66,9 @@ fn nodes_and_doctor_name_a_draining_edge_until_it_has_ended() {
         states.eq(["up", "draining"]).then_some(()).ok_or(table)
     });
     drop(camera);
-    until("the edge is gone", SOON, || !verdict().contains("draining"));
+    let edge = &mut site.cluster.edges[1].process;
+    until("the edge has ended", SOON, || edge.ended().is_some());
+    assert!(!verdict(&site).contains("draining"));
 }
 
 #[test]

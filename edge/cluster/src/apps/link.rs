@@ -15,10 +15,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 use tracing::{Level, warn};
 
-use super::attending;
 use super::pipe::{self, Client};
 use super::table::{Known, LinkId};
-use super::{Connector, Held, Hooks, Publisher, Witness};
+use super::{Connector, Held, Hooks, Publisher};
 use crate::link::LinkSetup;
 
 /// Messages in front of HTTP/2. What waits behind a short queue leaves together.
@@ -88,7 +87,6 @@ struct Shared {
     events: mpsc::Sender<Event>,
     connector: Connector,
     publisher: Publisher,
-    witness: Witness,
 }
 
 impl Links {
@@ -104,7 +102,6 @@ impl Links {
             events: sender,
             connector: hooks.connector,
             publisher: hooks.publisher,
-            witness: hooks.witness,
         };
         let mut links = Self {
             addresses: PerAddress::new(addresses),
@@ -345,15 +342,9 @@ async fn serve(shared: &Shared, address: &Address, connected: Connected) -> Resu
         }
         Ok(())
     };
-    let attending = attending::attend(
-        client.clone(),
-        shared.setup.edge.to_string(),
-        &shared.witness,
-    );
     let served = tokio::select! {
         served = served => served,
         why = shared.setup.origins.following().until_foreign(address) => Err(why),
-        never = attending => match never {},
     };
     shared.events.send(Event::Said(FromLink::Lost(id))).await?;
     served

@@ -1,17 +1,20 @@
-//! What is live in the whole cluster, from its origins.
+//! What is live in the whole cluster, from one origin's digest of all reports.
+
+mod compat;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use fabric::v1::cluster_client::ClusterClient;
-use fabric::v1::{Audience, ClusterStatus, Load, StatusRequest};
+use fabric::v1::reports_client::ReportsClient;
+use fabric::v1::{ClusterOverview, Load, OverviewRequest};
 use model::{FourCc, StreamKey};
-use node::origins::{OriginList, ask_all};
+use node::origins::{OriginList, ask_any};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
+use tonic::Code;
 
-/// Asks all origins, once for all visitors.
+/// Asks an origin, once for all visitors.
 pub(super) struct Observer {
     origins: OriginList,
     state: Mutex<State>,
@@ -35,8 +38,7 @@ pub(super) struct Cluster {
 #[derive(Clone, Debug)]
 pub(super) struct Origin {
     pub(super) name: String,
-    pub(super) role: &'static str,
-    /// Whether it has answered this edge.
+    pub(super) role: String,
     pub(super) answers: bool,
 }
 
@@ -58,7 +60,7 @@ pub(super) struct Live {
 const FRESH: Duration = Duration::from_secs(1);
 
 /// How long an origin may take to answer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
 impl Observer {
     pub(super) fn new(origins: OriginList) -> Self {
@@ -93,71 +95,56 @@ impl Observer {
         cluster
     }
 
-    /// Asks all origins at once.
-    async fn ask(&self) -> Vec<ClusterStatus> {
-        let answers = ask_all(self.origins.all(), PATIENCE, |origin| {
+    /// The overview of the first origin that has one; empty if none has.
+    async fn ask(&self) -> ClusterOverview {
+        let mut answers = ask_any(self.origins.all(), TIMEOUT, |origin| {
             let mut client =
-                ClusterClient::new(origin).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
-            let request = StatusRequest {
-                live: true,
-                ..StatusRequest::default()
-            };
-            node::task::boxed(async move { Ok(client.status(request).await?.into_inner()) })
+                ReportsClient::new(origin).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
+            node::task::boxed(async move { client.overview(OverviewRequest {}).await })
         });
-        answers.await.into_iter().flat_map(|(_, it)| it).collect()
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(overview) => return overview.into_inner(),
+                Err(status) if status.code() == Code::Unimplemented => {
+                    return compat::overview(&self.origins, TIMEOUT).await;
+                }
+                Err(_) => {}
+            }
+        }
+        ClusterOverview::default()
     }
 }
 
 impl Cluster {
-    /// Each origin knows all members, its own streams, and the edges that are linked to it.
-    fn of(answers: Vec<ClusterStatus>) -> Self {
-        let mut cluster = Self::default();
-        let newest = answers
-            .iter()
-            .filter(|it| !it.blank && !it.removed)
-            .max_by_key(|it| (it.leader != 0, it.term, it.applied));
-        if let Some(newest) = newest {
-            let origins = newest.members.iter().map(|member| Origin {
-                name: member.name.clone(),
-                role: match (member.node == newest.leader, member.voter) {
-                    (true, _) => "leader",
-                    (false, true) => "voter",
-                    (false, false) => "learner",
-                },
-                answers: answers.iter().any(|it| it.name == member.name),
-            });
-            cluster.origins = origins.collect();
-            cluster.origins.sort_by(|a, b| a.name.cmp(&b.name));
-        }
-        for answer in answers {
-            for stream in answer.streams {
+    fn of(overview: ClusterOverview) -> Self {
+        let edges = overview.edges.into_iter();
+        let mut cluster = Self {
+            edges: edges
+                .map(|it| (it.name, it.load.unwrap_or_default()))
+                .collect(),
+            ..Self::default()
+        };
+        for origin in overview.origins {
+            for stream in origin.streams {
                 let Ok(key) = fabric::convert::key(stream.key, "LiveStream.key") else {
                     continue;
                 };
                 let codecs = stream.codecs.iter().map(|it| FourCc(it.to_be_bytes()));
                 let live = Live {
                     edge: stream.edge,
-                    origin: answer.name.clone(),
+                    origin: origin.name.clone(),
                     codecs: codecs.collect(),
-                    viewers: 0,
+                    viewers: stream.viewers,
                     bitrate: None,
                     bytes: stream.bytes,
                 };
                 cluster.streams.insert(key, live);
             }
-            for edge in answer.edges {
-                cluster
-                    .edges
-                    .insert(edge.name, edge.load.unwrap_or_default());
-            }
-        }
-        for load in cluster.edges.values() {
-            for Audience { key, viewers } in &load.audience {
-                let key = fabric::convert::key(key.clone(), "Audience.key").ok();
-                if let Some(live) = key.and_then(|key| cluster.streams.get_mut(&key)) {
-                    live.viewers += viewers;
-                }
-            }
+            cluster.origins.push(Origin {
+                name: origin.name,
+                role: origin.role,
+                answers: origin.answers,
+            });
         }
         cluster
     }
@@ -225,70 +212,5 @@ mod tests {
         assert_eq!(meter.read(at(31, 5)), None, "another origin counts anew");
         assert_eq!(meter.read(at(33, 2_005)), Some(8_000));
         assert_eq!(meter.read(at(99, 9_000)), None, "nobody looked");
-    }
-
-    #[test]
-    fn answers_of_several_origins_make_one_cluster() {
-        let key = fabric::v1::StreamKey {
-            vhost: "_defaultVhost_".into(),
-            app: "live".into(),
-            instance: "_definst_".into(),
-            name: "a".into(),
-        };
-        let member = |node, name: &str| fabric::v1::Member {
-            node,
-            name: name.into(),
-            voter: true,
-            ..Default::default()
-        };
-        let answer = |name: &str, leader| ClusterStatus {
-            name: name.into(),
-            leader,
-            term: leader,
-            members: vec![member(1, "one"), member(2, "two"), member(3, "three")],
-            ..ClusterStatus::default()
-        };
-        let audience = vec![Audience {
-            key: Some(key.clone()),
-            viewers: 3,
-        }];
-        let edge = |name: &str| fabric::v1::LiveEdge {
-            name: name.into(),
-            load: Some(Load {
-                audience: audience.clone(),
-                ..Load::default()
-            }),
-        };
-        let carries = ClusterStatus {
-            streams: vec![fabric::v1::LiveStream {
-                key: Some(key),
-                edge: "edge-0".into(),
-                bytes: 5,
-                codecs: vec![u32::from_be_bytes(*b"avc1")],
-            }],
-            edges: vec![edge("edge-0"), edge("edge-1")],
-            ..answer("one", 1)
-        };
-        let follows = ClusterStatus {
-            edges: vec![edge("edge-1")],
-            ..answer("two", 2)
-        };
-        let cluster = Cluster::of(vec![carries, follows]);
-        let origins = cluster.origins.iter();
-        let origins: Vec<_> = origins
-            .map(|it| (it.name.as_str(), it.role, it.answers))
-            .collect();
-        assert_eq!(
-            origins,
-            [
-                ("one", "voter", true),
-                ("three", "voter", false),
-                ("two", "leader", true)
-            ]
-        );
-        let (name, live) = cluster.streams.first_key_value().unwrap();
-        assert_eq!(name.path(), "live/a");
-        assert_eq!((live.viewers, live.origin.as_str()), (6, "one"));
-        assert_eq!(live.codecs, [FourCc(*b"avc1")]);
     }
 }

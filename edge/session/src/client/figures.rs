@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fabric::v1::stream_figures;
-use fabric::v1::{self, ClientFigures, EdgeQuestion, StreamFigures, edge_question::Act};
+use fabric::v1::{self, ClientFigures, ClientsQuestion, StreamFigures, clients_question::Act};
 use model::{AppInstance, StreamKey};
 use rtmp::StreamId;
 use session::{Connect, Refusal};
@@ -107,7 +107,7 @@ pub fn millis(time: SystemTime) -> u64 {
 
 impl Client {
     /// Adds this client to a report. If the question is about it, it is described, called or closed.
-    pub fn report(self: &Rc<Self>, question: &EdgeQuestion, report: &mut ClientsReport) {
+    pub fn report(self: &Rc<Self>, question: &ClientsQuestion, report: &mut ClientsReport) {
         {
             let state = self.state.borrow();
             let (Some(at), Some(_)) = (&state.figures.at, state.figures.since) else {

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use fabric::v1::EdgeQuestion;
+use fabric::v1::ClientsQuestion;
 use model::StreamKey;
 use tokio::sync::oneshot;
 
@@ -19,7 +19,7 @@ pub enum Query {
     /// What do the clients do that a question is about? It may be to call or to close them.
     Clients {
         /// The question.
-        question: Arc<EdgeQuestion>,
+        question: Arc<ClientsQuestion>,
         /// The reply.
         reply: oneshot::Sender<ClientsReport>,
     },

@@ -9,8 +9,8 @@ use fabric::v1::stream_figures::Role;
 use fabric::v1::{ClientFigures, InstanceFigures, ScriptFigures, StreamFigures, Traffic};
 use recording::Timeline;
 
-use super::census::{Census, Since, covers};
 use super::info::date;
+use super::statistics::{Since, Statistics, covers};
 
 /// Names and values.
 pub(super) type Pairs = Vec<(&'static str, Value)>;
@@ -57,9 +57,9 @@ const ZERO_LOOKUPS: &str =
     rtmfp_remote_redirects rtmfp_forwards rtmfp_lookups_denied";
 
 /// `getServerStats`.
-pub(super) fn server(census: &Census, since: &Since) -> Value {
+pub(super) fn server(statistics: &Statistics, since: &Since) -> Value {
     let mut pairs = Pairs::new();
-    if let Some(began) = census.began() {
+    if let Some(began) = statistics.began() {
         let began = Duration::try_from_secs_f64(began).unwrap_or_default();
         let began = u64::try_from(began.as_millis()).unwrap_or_default();
         pairs.extend([
@@ -69,31 +69,31 @@ pub(super) fn server(census: &Census, since: &Since) -> Value {
             ("up_time", age(began)),
         ]);
     }
-    let machines = census.machines();
+    let machines = statistics.machines();
     let cpus: u32 = machines.values().map(|machine| machine.cpus).sum();
     let memory: u64 = machines.values().map(|machine| machine.memory).sum();
-    let used = census.sum("process_resident_memory_bytes", "");
+    let used = statistics.sum("process_resident_memory_bytes", "");
     let share = |used: f64, of: f64| Value::Number((100.0 * used / of.max(1.0)).round());
     pairs.push(("cpus", count(cpus)));
     pairs.push(("cpu_Usage", share(since.cpus(), f64::from(cpus))));
     pairs.push((
         "num_cores",
-        count(census.edges.len() + census.origins.len()),
+        count(statistics.edges.len() + statistics.origins.len()),
     ));
     let known = count(memory).as_f64().filter(|memory| *memory > 0.0);
     pairs.push(("memory_Usage", share(used, known.unwrap_or(f64::INFINITY))));
     pairs.push(("physical_Mem", Value::Number(used)));
-    pairs.push(("io", io(census, since)));
-    pairs.push(("msg_cache", messages(census)));
+    pairs.push(("io", io(statistics, since)));
+    pairs.push(("msg_cache", messages(statistics)));
     pairs.extend(zeros("server_bytes_in server_bytes_out"));
     Value::object(pairs)
 }
 
 /// `getIOStats`.
-pub(super) fn io(census: &Census, since: &Since) -> Value {
-    let totals = Totals::of(census.instances().map(|(_, figures)| figures));
+pub(super) fn io(statistics: &Statistics, since: &Since) -> Value {
+    let totals = Totals::of(statistics.instances().map(|(_, figures)| figures));
     let (bw_in, bw_out) = since.speed("");
-    let total = |name, label| Value::Number(census.sum(name, label));
+    let total = |name, label| Value::Number(statistics.sum(name, label));
     let connects = |label| total("selvage_connections_total", label);
     let introductions = |what| total("selvage_rtmfp_introductions_total", what);
     let http = connects("protocol=\"http").as_f64().unwrap_or_default();
@@ -121,7 +121,7 @@ pub(super) fn io(census: &Census, since: &Since) -> Value {
     pairs.extend([
         ("rtmp_connects", Value::Number(rtmp)),
         ("rtmfp_connects", rtmfp),
-        ("group_connects", count(census.edges.len())),
+        ("group_connects", count(statistics.edges.len())),
         ("total_threads", total("process_threads", "")),
         // How many processors the threads keep busy.
         ("working_threads", Value::Number(since.cpus().ceil())),
@@ -142,15 +142,20 @@ pub(super) fn io(census: &Census, since: &Since) -> Value {
 
 /// `getAppStats` and `getInstanceStats`, of these instances. `None` if no client was there, no script runs, and the scope is no
 /// application with a script.
-pub(super) fn instances(census: &Census, since: &Since, scope: &str) -> Option<Pairs> {
+pub(super) fn instances(statistics: &Statistics, since: &Since, scope: &str) -> Option<Pairs> {
     let found = || {
-        let all = census.instances();
+        let all = statistics.instances();
         all.filter(|(instance, _)| covers(scope, instance))
     };
     let began = found().map(|(_, figures)| figures.since_ms).min();
-    let mut apps = census.origins.iter().flat_map(|origin| &origin.apps);
+    let mut apps = statistics.origins.iter().flat_map(|origin| &origin.apps);
     let is_app = scope.is_empty() || apps.any(|app| scope.strip_suffix('/') == Some(&app.name));
-    if began.is_none() && !is_app && !census.scripts().any(|instance| covers(scope, &instance)) {
+    if began.is_none()
+        && !is_app
+        && !statistics
+            .scripts()
+            .any(|instance| covers(scope, &instance))
+    {
         return None;
     }
     let totals = Totals::of(found().map(|(_, figures)| figures));
@@ -172,7 +177,7 @@ pub(super) fn instances(census: &Census, since: &Since, scope: &str) -> Option<P
             .map(|at| format!("{}/{}", at.app, at.instance));
         it.accepted > it.left && path.is_some_and(|path| covers(scope, &path))
     };
-    let edges = census.edges.values().zip(0_u64..);
+    let edges = statistics.edges.iter().zip(0_u64..);
     let edges = edges.filter(|(edge, _)| edge.instances.iter().any(has_clients));
     let cores = edges.clone().map(|(edge, number)| {
         let pid = edge.machine.as_ref().map_or(0, |machine| machine.pid);
@@ -249,9 +254,9 @@ pub(super) fn script(script: &ScriptFigures) -> Value {
 }
 
 /// `getMsgCacheStats`: the bytes of frames that edges and origins keep for players.
-pub(super) fn messages(census: &Census) -> Value {
-    let edges = census.sum("selvage_backlog_bytes", "");
-    let size = edges + census.sum("selvage_origin_backlog_bytes", "");
+pub(super) fn messages(statistics: &Statistics) -> Value {
+    let edges = statistics.sum("selvage_backlog_bytes", "");
+    let size = edges + statistics.sum("selvage_origin_backlog_bytes", "");
     let pool = |size: f64| {
         let sizes = ["size", "global_size"].map(|name| (name, Value::Number(size)));
         let others =
@@ -262,7 +267,7 @@ pub(super) fn messages(census: &Census) -> Value {
         ("size", Value::Number(size)),
         (
             "thread_count",
-            Value::Number(census.sum("process_threads", "")),
+            Value::Number(statistics.sum("process_threads", "")),
         ),
         ("units", pool(0.0)),
         ("bytes", pool(size)),
@@ -271,9 +276,9 @@ pub(super) fn messages(census: &Census) -> Value {
 }
 
 /// How many instances have had clients, and how many have none any more.
-pub(super) fn loaded(census: &Census, scope: &str) -> Pairs {
+pub(super) fn loaded(statistics: &Statistics, scope: &str) -> Pairs {
     let mut connected = BTreeMap::<String, u64>::new();
-    for (path, figures) in census.instances() {
+    for (path, figures) in statistics.instances() {
         if covers(scope, &path) {
             *connected.entry(path).or_default() += figures.accepted.saturating_sub(figures.left);
         }

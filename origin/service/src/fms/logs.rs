@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use tokio::task::AbortHandle;
 
 use super::arguments::instance;
-use super::census::Cluster;
 use super::info::{Info, date};
+use super::statistics::Cluster;
 
 /// How often the origins are asked for new lines.
 const EVERY: Duration = Duration::from_millis(500);

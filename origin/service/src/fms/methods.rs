@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use amf::Value;
-use fabric::v1::edge_question::Act;
+use fabric::v1::clients_question::Act;
 use fabric::v1::stream_figures::Role;
-use fabric::v1::{AppReload, Call, ClientFigures, EdgeQuestion, StreamFigures};
+use fabric::v1::{AppReload, Call, ClientFigures, ClientsQuestion, StreamFigures};
 use model::{AppInstance, ObjectKind, StreamKey, VhostName};
 
 use tracing::info;
@@ -15,9 +15,9 @@ use session::object::second::public_name;
 use super::arguments::{
     Arguments, CLIENT, EDGE, METHOD, OBJECT, PERSISTENCE, SCOPE, STREAM, STREAM_IDS, instance,
 };
-use super::census::{Cluster, listing};
 use super::figures::{self, count};
 use super::info::{Code, Info};
+use super::statistics::{Cluster, listing};
 use super::users::Rights;
 use origin_recorder::Elsewhere;
 
@@ -115,46 +115,50 @@ impl Methods {
 
     async fn server_stats(&self, caller: &Caller, method: &str) -> Answer {
         caller.needs_server()?;
-        let (census, since) = self.cluster.measured().await;
+        let (statistics, since) = self.cluster.measured().await;
         let data = match method {
-            "getiostats" => figures::io(&census, &since),
-            "getmsgcachestats" => figures::messages(&census),
+            "getiostats" => figures::io(&statistics, &since),
+            "getmsgcachestats" => figures::messages(&statistics),
             "getvhoststats" | "getactivevhoststats" => {
-                let pairs = figures::instances(&census, &since, "").unwrap_or_default();
-                Value::object(pairs.into_iter().chain(figures::loaded(&census, "")))
+                let pairs = figures::instances(&statistics, &since, "").unwrap_or_default();
+                Value::object(pairs.into_iter().chain(figures::loaded(&statistics, "")))
             }
-            _ => figures::server(&census, &since),
+            _ => figures::server(&statistics, &since),
         };
-        Ok(about_silent(Info::success(data), &census.silent))
+        Ok(about_silent(Info::success(data), &statistics.silent))
     }
 
     /// The applications with scripts, and those that have clients.
     async fn apps(&self, caller: &Caller) -> Info {
-        let census = self.cluster.census(EdgeQuestion::default()).await;
-        let with_scripts = census.origins.iter().flat_map(|it| &it.apps);
+        let statistics = self.cluster.statistics().await;
+        let with_scripts = statistics.origins.iter().flat_map(|it| &it.apps);
         let mut apps: BTreeSet<String> = with_scripts.map(|app| app.name.clone()).collect();
-        let visited = census.instances().filter(|(_, it)| it.accepted > it.left);
+        let visited = statistics
+            .instances()
+            .filter(|(_, it)| it.accepted > it.left);
         apps.extend(visited.filter_map(|(_, it)| Some(it.at.as_ref()?.app.clone())));
         apps.retain(|app| caller.rights.has(app));
         let total = ("total_apps".to_owned(), count(apps.len()));
         let numbered = apps.into_iter().zip(0..);
         let numbered = numbered.map(|(app, number)| (format!("{number}"), Value::from(app)));
         let data = Value::ecma_array(std::iter::once(total).chain(numbered));
-        about_silent(Info::success(data), &census.silent)
+        about_silent(Info::success(data), &statistics.silent)
     }
 
     /// The instances with clients, and those whose scripts run.
     async fn active_instances(&self, caller: &Caller) -> Info {
-        let census = self.cluster.census(EdgeQuestion::default()).await;
-        let visited = census.instances().filter(|(_, it)| it.accepted > it.left);
+        let statistics = self.cluster.statistics().await;
+        let visited = statistics
+            .instances()
+            .filter(|(_, it)| it.accepted > it.left);
         let mut active: BTreeSet<String> = visited.map(|(path, _)| path).collect();
-        active.extend(census.scripts());
+        active.extend(statistics.scripts());
         active.retain(|path| {
             let app = path.split('/').next().unwrap_or_default();
             caller.rights.has(app)
         });
         let active = Value::array(active.into_iter().map(Value::from));
-        about_silent(Info::success(active), &census.silent)
+        about_silent(Info::success(active), &statistics.silent)
     }
 
     /// Methods that tell what an application or an instance does.
@@ -190,37 +194,37 @@ impl Methods {
         let app = arguments.app()?;
         caller.needs(app.as_str())?;
         let scope = format!("{app}/");
-        let (census, since) = self.cluster.measured().await;
-        let pairs = figures::instances(&census, &since, &scope);
+        let (statistics, since) = self.cluster.measured().await;
+        let pairs = figures::instances(&statistics, &since, &scope);
         let mut pairs = pairs.ok_or_else(|| failed(format!("{app} has had no clients.")))?;
-        pairs.extend(figures::loaded(&census, &scope));
+        pairs.extend(figures::loaded(&statistics, &scope));
         Ok(about_silent(
             Info::success(Value::object(pairs)),
-            &census.silent,
+            &statistics.silent,
         ))
     }
 
     async fn instance_stats(&self, caller: &Caller, arguments: &Arguments) -> Answer {
         let at = arguments.instance()?;
         caller.needs(at.app.as_str())?;
-        let (census, since) = self.cluster.measured().await;
-        let pairs = figures::instances(&census, &since, &at.to_string());
+        let (statistics, since) = self.cluster.measured().await;
+        let pairs = figures::instances(&statistics, &since, &at.to_string());
         let mut pairs = pairs.ok_or_else(|| not_running(&at))?;
-        let script = census.script(&at).map(figures::script);
+        let script = statistics.script(&at).map(figures::script);
         pairs.extend(script.map(|script| ("script", script)));
         Ok(about_silent(
             Info::success(Value::object(pairs)),
-            &census.silent,
+            &statistics.silent,
         ))
     }
 
     async fn script_stats(&self, caller: &Caller, arguments: &Arguments) -> Answer {
         let at = arguments.instance()?;
         caller.needs(at.app.as_str())?;
-        let census = self.cluster.census(EdgeQuestion::default()).await;
-        let script = census.script(&at).map(figures::script);
+        let statistics = self.cluster.statistics().await;
+        let script = statistics.script(&at).map(figures::script);
         let script = script.ok_or_else(|| failed(format!("No script of {at} runs.")));
-        Ok(about_silent(Info::success(script?), &census.silent))
+        Ok(about_silent(Info::success(script?), &statistics.silent))
     }
 
     /// Methods about the clients of an instance.
@@ -298,10 +302,10 @@ impl Methods {
         let (publisher, published) = streams(here)
             .find(publishes)
             .ok_or_else(|| failed(format!("No client of {at} publishes {name:?}.")))?;
-        let everywhere = EdgeQuestion {
+        let everywhere = ClientsQuestion {
             app: at.app.to_string(),
             act: Some(Act::List(true)),
-            ..EdgeQuestion::default()
+            ..ClientsQuestion::default()
         };
         let (answers, _) = self.cluster.edges(&everywhere).await;
         let all: Vec<ClientFigures> = answers.into_values().flat_map(|it| it.clients).collect();
@@ -421,7 +425,7 @@ impl Methods {
         let at = arguments.instance()?;
         caller.needs(at.app.as_str())?;
         let id = arguments.need(&CLIENT)?;
-        let question = EdgeQuestion {
+        let question = ClientsQuestion {
             act: Some(Act::Close(CLOSED.into())),
             ..listing(&at, &id)
         };
@@ -435,7 +439,7 @@ impl Methods {
     }
 
     /// Has the edges act on clients. Returns how many, and which edges do not answer.
-    async fn meant(&self, question: &EdgeQuestion) -> (u64, Vec<String>) {
+    async fn meant(&self, question: &ClientsQuestion) -> (u64, Vec<String>) {
         let (answers, silent) = self.cluster.edges(question).await;
         (answers.values().map(|answer| answer.meant).sum(), silent)
     }
@@ -446,13 +450,13 @@ impl Methods {
         let args = arguments.behind(&METHOD);
         let args = amf::amf0::write_all(&args);
         let args = args.map_err(|error| Info::error(Code::BadValue, error.to_string()))?;
-        let mut question = EdgeQuestion {
+        let mut question = ClientsQuestion {
             act: Some(Act::Call(Call {
                 method,
                 args,
                 ..Call::default()
             })),
-            ..EdgeQuestion::default()
+            ..ClientsQuestion::default()
         };
         // `*` and `live/*` stand for all instances.
         let path = scope.trim_end_matches(['*', '/']);
@@ -520,7 +524,7 @@ impl Methods {
         let path = arguments.need(&super::arguments::INSTANCE)?;
         let at = instance(&path)?;
         caller.needs(at.app.as_str())?;
-        let mut question = EdgeQuestion {
+        let mut question = ClientsQuestion {
             act: Some(Act::Close(UNLOADED.into())),
             ..listing(&at, "")
         };

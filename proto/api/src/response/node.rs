@@ -96,7 +96,7 @@ pub struct EdgeStatus {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct OriginLink {
     pub name: String,
-    /// Always `up`.
+    /// `up` or `down`.
     pub link: &'static str,
 }
 

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use selvage_problems::{
     Code, Cursor, EVENTS_MAX, End, Happening, Identity, Lead, Node, Now, OnAir, Published, Receipt,
-    Report, Settings, Subject, Tracing,
+    Settings, Subject, Tracing,
 };
 
 use crate::bench::{EPOCH_MS, PROMISED, STEP};
@@ -118,14 +118,10 @@ impl Cluster {
         let Some((origin, now)) = self.at(to).filter(|_| !is_cut) else {
             return;
         };
-        let receipt = origin
-            .node
-            .handle_report(Report::decode(&report.encode()).unwrap(), now);
+        let receipt = origin.node.handle_report(report, now);
         let (process, _) = self.at(from).unwrap();
         process.node.handle_receipt(&receipt);
-        process
-            .receipts
-            .insert(to, Receipt::decode(&receipt.encode()).unwrap());
+        process.receipts.insert(to, receipt);
     }
 
     fn deliver(&mut self, index: usize) {

@@ -2,15 +2,17 @@
 
 use std::collections::BTreeMap;
 
-use messages::v1::{SessionAnswer, Viewers};
+use messages::v1::{NodeActivity, Viewers};
 
 /// The viewers of one stream at one edge, with one protocol and one quality.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Report<'a> {
-    pub(crate) edge: &'a str,
-    pub(crate) viewers: &'a Viewers,
-    /// Their number.
-    pub(crate) thousandths: u64,
+pub struct Report<'a> {
+    /// The edge's name.
+    pub edge: &'a str,
+    /// What the edge has reported.
+    pub viewers: &'a Viewers,
+    /// The number of these viewers.
+    pub thousandths: u64,
 }
 
 fn thousandths(viewers: &Viewers) -> u64 {
@@ -19,13 +21,15 @@ fn thousandths(viewers: &Viewers) -> u64 {
 }
 
 /// Thousandths as the nearest whole number.
-pub(crate) const fn rounded(thousandths: u64) -> u64 {
+#[must_use]
+pub const fn rounded(thousandths: u64) -> u64 {
     thousandths.saturating_add(500) / 1_000
 }
 
 /// One edge's viewers of all streams.
-pub(crate) fn at_edge(answer: &SessionAnswer) -> u64 {
-    let each = answer.viewers.iter().map(thousandths);
+#[must_use]
+pub fn at_edge(activity: &NodeActivity) -> u64 {
+    let each = activity.viewers.iter().map(thousandths);
     rounded(each.fold(0, u64::saturating_add))
 }
 
@@ -33,12 +37,12 @@ pub(crate) fn at_edge(answer: &SessionAnswer) -> u64 {
 ///
 /// An edge guesses that a new HLS player is one viewer until it can count. That player may use every edge, so all guesses together
 /// only raise a stream's HLS viewers to one.
-pub(crate) fn by_stream(
-    answers: &BTreeMap<String, SessionAnswer>,
-) -> BTreeMap<&str, Vec<Report<'_>>> {
+pub fn by_stream<'a>(
+    edges: impl IntoIterator<Item = (&'a str, &'a NodeActivity)>,
+) -> BTreeMap<&'a str, Vec<Report<'a>>> {
     let mut streams = BTreeMap::<_, Vec<_>>::new();
-    for (edge, answer) in answers {
-        for viewers in &answer.viewers {
+    for (edge, activity) in edges {
+        for viewers in &activity.viewers {
             let reports = streams.entry(viewers.stream.as_str()).or_default();
             reports.push(Report {
                 edge,
@@ -69,16 +73,15 @@ mod tests {
             is_guess,
             ..Viewers::default()
         };
-        let answers = edges.iter().enumerate().map(|(index, (share, guesses))| {
+        let activities = edges.iter().map(|(share, guesses)| {
             let guess = guesses.then(|| viewers(1_000 - share, true));
-            let answer = SessionAnswer {
+            NodeActivity {
                 viewers: guess.into_iter().chain([viewers(*share, false)]).collect(),
-                ..SessionAnswer::default()
-            };
-            (index.to_string(), answer)
+                ..NodeActivity::default()
+            }
         });
-        let answers = answers.collect();
-        by_stream(&answers)[""]
+        let activities: Vec<_> = activities.collect();
+        by_stream(activities.iter().map(|it| ("edge", it)))[""]
             .iter()
             .map(|it| it.thousandths)
             .sum()

@@ -1,29 +1,26 @@
-//! Figures of the whole cluster: all edges and all origins are asked at the same time.
+//! The statistics of the whole cluster, from the reports of all nodes.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fabric::v1::apps_client::AppsClient;
-use fabric::v1::edge_question::Act;
+use fabric::v1::clients_question::Act;
+use fabric::v1::node_question::Kind;
 use fabric::v1::{
-    AppLine, AppsQuery, AppsReport, EdgeAnswer, EdgeQuestion, InstanceFigures, InstanceState,
-    Machine, ScriptFigures,
+    AppLine, AppsQuery, ClientsQuestion, InstanceFigures, InstanceState, Machine, NodeAnswer,
+    NodeStatistics, ScriptFigures,
 };
 use model::AppInstance;
-use node::metrics::Metrics;
 use node::origins::{Call, Origin, ask_all};
 use node::task::boxed;
 use parking_lot::Mutex;
+use reports::{ANSWER_TIMEOUT, Survey, View};
 use tonic::Status;
 
-use super::witnesses::Witnesses;
-use hub::Hub;
+use crate::reports::Reports;
 use origin_apps::Apps;
 use origin_raft::RaftHandle;
-
-/// How long origins may take.
-const PATIENCE: Duration = Duration::from_secs(3);
 
 /// Knows whom to ask. Clones are the same.
 #[derive(Clone)]
@@ -31,19 +28,17 @@ pub struct Cluster(Arc<Inner>);
 
 struct Inner {
     raft: RaftHandle,
-    hub: Arc<Hub>,
     apps: Apps,
-    metrics: Metrics,
-    witnesses: Witnesses,
+    reports: Reports,
     /// What was transferred before, to tell how fast it is. The newest is the last.
     before: Mutex<VecDeque<Sample>>,
 }
 
-/// The answers of a moment.
-pub(super) struct Census {
-    pub(crate) edges: BTreeMap<String, EdgeAnswer>,
-    pub(crate) origins: Vec<AppsReport>,
-    /// Servers that run and have not answered, such as those of an earlier release.
+/// The statistics of the nodes at one moment, in the order of their names.
+pub(super) struct Statistics {
+    pub(crate) edges: Vec<Arc<NodeStatistics>>,
+    pub(crate) origins: Vec<Arc<NodeStatistics>>,
+    /// The nodes that have not answered.
     pub(crate) silent: Vec<String>,
     pub(crate) at: Instant,
 }
@@ -74,17 +69,11 @@ const LONGEST: Duration = Duration::from_secs(120);
 const FIRST: Duration = Duration::from_millis(500);
 
 impl Cluster {
-    pub fn new(
-        (raft, hub): (RaftHandle, Arc<Hub>),
-        (apps, witnesses): (Apps, Witnesses),
-        metrics: Metrics,
-    ) -> Self {
+    pub fn new(raft: RaftHandle, apps: Apps, reports: Reports) -> Self {
         Self(Arc::new(Inner {
             raft,
-            hub,
             apps,
-            metrics,
-            witnesses,
+            reports,
             before: Mutex::default(),
         }))
     }
@@ -97,54 +86,34 @@ impl Cluster {
         &self.0.apps
     }
 
-    /// Asks all edges. Names those that do not answer, too.
+    /// Asks all edges about their clients. Names those that do not answer, too.
     pub(super) async fn edges(
         &self,
-        question: &EdgeQuestion,
-    ) -> (BTreeMap<String, EdgeAnswer>, Vec<String>) {
-        let answers = self.0.witnesses.ask(question).await;
-        let linked = self.0.hub.links().edges();
-        let linked = linked.keys().map(|edge| edge.as_str().to_owned());
-        let silent = linked.filter(|edge| !answers.contains_key(edge)).collect();
-        (answers, silent)
+        question: &ClientsQuestion,
+    ) -> (BTreeMap<String, NodeAnswer>, Vec<String>) {
+        let question = Kind::Clients(question.clone());
+        let answers = self.0.reports.ask_edges(question).await;
+        (answers.by_edge, answers.silent)
     }
 
     /// Everything that edges and origins count.
-    pub(super) async fn census(&self, question: EdgeQuestion) -> Census {
-        let ((edges, mut silent), (mut origins, missing)) =
-            tokio::join!(self.edges(&question), self.reports());
-        silent.extend(missing);
-        origins.push(AppsReport {
-            metrics: self.0.metrics.brief().await,
-            machine: Some(machine()),
-            lines: Vec::new(),
-            ..self.0.apps.report(u64::MAX)
-        });
-        Census {
-            edges,
-            origins,
-            silent,
-            at: Instant::now(),
-        }
+    pub(super) async fn statistics(&self) -> Statistics {
+        Statistics::of(&self.0.reports.view(Survey::STATISTICS).await)
     }
 
     /// The same, with what has changed since an earlier moment. The first question takes some time.
-    pub(super) async fn measured(&self) -> (Census, Since) {
-        let question = EdgeQuestion {
-            metrics: true,
-            ..EdgeQuestion::default()
-        };
-        let mut census = self.census(question.clone()).await;
-        let mut now = Sample::of(&census);
+    pub(super) async fn measured(&self) -> (Statistics, Since) {
+        let mut statistics = self.statistics().await;
+        let mut now = Sample::of(&statistics);
         let before = match self.before(&now) {
             Some(before) => before,
             None => {
                 tokio::time::sleep(FIRST).await;
-                census = self.census(question).await;
-                std::mem::replace(&mut now, Sample::of(&census))
+                statistics = self.statistics().await;
+                std::mem::replace(&mut now, Sample::of(&statistics))
             }
         };
-        (census, Since { before, now })
+        (statistics, Since { before, now })
     }
 
     /// The newest earlier moment that is long enough ago. This one is kept for later.
@@ -168,7 +137,7 @@ impl Cluster {
         &self,
         ask: impl Fn(&str, AppsClient<Origin>) -> Call<'static, T>,
     ) -> Vec<(String, Result<T, Status>)> {
-        let answers = ask_all(self.0.raft.others().await, PATIENCE, move |origin| {
+        let answers = ask_all(self.0.raft.others().await, ANSWER_TIMEOUT, move |origin| {
             let client = AppsClient::new(origin.clone());
             ask(
                 origin.name(),
@@ -199,53 +168,38 @@ impl Cluster {
         }
         lines
     }
-
-    /// The reports of the other origins, and the names of those without one.
-    async fn reports(&self) -> (Vec<AppsReport>, Vec<String>) {
-        let query = AppsQuery {
-            after: u64::MAX,
-            metrics: true,
-        };
-        let answers =
-            self.ask_others(|_, mut client| boxed(async move { client.report(query).await }));
-        let (mut reports, mut silent) = (Vec::new(), Vec::new());
-        for (name, answer) in answers.await {
-            match answer {
-                Ok(report) => reports.push(report.into_inner()),
-                Err(_) => silent.push(name),
-            }
-        }
-        (reports, silent)
-    }
-}
-
-/// The machine that this process runs on.
-pub fn machine() -> Machine {
-    let node::process::Machine { id, cpus, memory } = node::process::machine();
-    Machine {
-        id,
-        cpus,
-        memory,
-        pid: std::process::id(),
-    }
 }
 
 /// A question that lists clients.
-pub(super) fn listing(at: &AppInstance, client: &str) -> EdgeQuestion {
-    EdgeQuestion {
+pub(super) fn listing(at: &AppInstance, client: &str) -> ClientsQuestion {
+    ClientsQuestion {
         app: at.app.to_string(),
         instance: at.instance.to_string(),
         client: client.to_owned(),
-        metrics: false,
         act: Some(Act::List(true)),
-        sessions: None,
     }
 }
 
-impl Census {
+impl Statistics {
+    fn of(view: &View) -> Self {
+        let all = view.edges().chain(view.origins());
+        let silent = all.filter(|(_, it)| it.statistics.is_none());
+        let edges = view.edges().filter_map(|(_, it)| it.statistics.clone());
+        let origins = view
+            .nodes
+            .values()
+            .filter(|it| it.role == reports::Role::Origin);
+        Self {
+            edges: edges.collect(),
+            origins: origins.filter_map(|it| it.statistics.clone()).collect(),
+            silent: silent.map(|(name, _)| name.to_owned()).collect(),
+            at: Instant::now(),
+        }
+    }
+
     /// What the edges count of each instance, with its path.
     pub(super) fn instances(&self) -> impl Iterator<Item = (String, &InstanceFigures)> {
-        let figures = self.edges.values().flat_map(|edge| &edge.instances);
+        let figures = self.edges.iter().flat_map(|edge| &edge.instances);
         figures.filter_map(|figures| {
             let at = figures.at.as_ref()?;
             Some((format!("{}/{}", at.app, at.instance), figures))
@@ -276,8 +230,10 @@ impl Census {
 
     /// The metrics of each process.
     fn metrics(&self) -> impl Iterator<Item = &str> {
-        let edges = self.edges.values().map(|edge| &*edge.metrics);
-        edges.chain(self.origins.iter().map(|origin| &*origin.metrics))
+        self.edges
+            .iter()
+            .chain(&self.origins)
+            .map(|it| &*it.metrics)
     }
 
     /// The sum of a metric over all processes, of the series whose labels have this text.
@@ -289,9 +245,8 @@ impl Census {
 
     /// The machines, each once.
     pub(super) fn machines(&self) -> BTreeMap<&str, &Machine> {
-        let edges = self.edges.values().filter_map(|edge| edge.machine.as_ref());
-        let origins = self.origins.iter().filter_map(|it| it.machine.as_ref());
-        let machines = edges.chain(origins);
+        let all = self.edges.iter().chain(&self.origins);
+        let machines = all.filter_map(|it| it.machine.as_ref());
         machines.map(|machine| (&*machine.id, machine)).collect()
     }
 
@@ -318,17 +273,17 @@ fn value(line: &str, name: &str, label: &str) -> Option<f64> {
 }
 
 impl Sample {
-    fn of(census: &Census) -> Self {
+    fn of(statistics: &Statistics) -> Self {
         let mut bytes = HashMap::<String, (u64, u64)>::new();
-        for (path, figures) in census.instances() {
+        for (path, figures) in statistics.instances() {
             let traffic = figures.traffic.unwrap_or_default();
             let sum = bytes.entry(path).or_default();
             *sum = (sum.0 + traffic.bytes_in, sum.1 + traffic.bytes_out);
         }
         Self {
-            at: census.at,
+            at: statistics.at,
             bytes,
-            cpu_seconds: census.sum("process_cpu_seconds_total", ""),
+            cpu_seconds: statistics.sum("process_cpu_seconds_total", ""),
         }
     }
 }

@@ -1,0 +1,73 @@
+//! What the status says while nodes stop and return.
+
+use selvage_cluster_tests::lab::{SOON, until, until_ok, until_some};
+use serde_json::json;
+
+use crate::product::site::{Plan, Site};
+
+/// Three origins and an edge without problems, and the number of an origin that does not lead.
+fn healthy() -> (Site, usize) {
+    let site = Plan::of(3, 1).with("require_tls = true\n").start();
+    for origin in &site.origins {
+        origin.until("/problems", |it| it["status"] == "ok");
+    }
+    let follower = (site.leader() + 1) % 3;
+    (site, follower)
+}
+
+fn stop(site: &mut Site, origin: usize) {
+    let process = &mut site.cluster.origins[origin].process;
+    process.terminate();
+    until_some("the origin has ended", SOON, || process.ended());
+}
+
+fn verdict(site: &Site) -> String {
+    let said = site.cli("doctor").well("doctor").stdout;
+    said.lines().next().unwrap().to_owned()
+}
+
+#[test]
+fn doctor_names_a_stopped_origin_from_its_end_until_its_return() {
+    let (mut site, away) = healthy();
+    stop(&mut site, away);
+    let stopped = format!("OK: no warnings; stopped: origin-{away}");
+    assert_eq!(verdict(&site), stopped);
+    site.cluster.origins[away].start_again();
+    until("the origin is back", SOON, || {
+        verdict(&site) == "OK: all is well"
+    });
+}
+
+#[test]
+fn an_origin_that_returns_never_makes_the_status_unknown() {
+    let (mut site, away) = healthy();
+    stop(&mut site, away);
+    let (origin, mut own) = (&mut site.cluster.origins[away], site.origins[away].clone());
+    origin.start_again();
+    own.addr = origin.process.listening(&origin.id, "admin");
+    std::thread::scope(|scope| {
+        let first = scope.spawn(|| own.until("/problems", |_| true));
+        until("the origin answers", SOON, || {
+            let seen = site.edges[0].must("GET /problems");
+            assert_eq!(seen["status"], "ok", "{seen}");
+            first.is_finished()
+        });
+        let first = first.join().unwrap();
+        assert_eq!(first["status"], "ok", "{first}");
+    });
+}
+
+#[test]
+fn the_status_of_an_edge_lists_an_origin_without_a_link() {
+    let (mut site, away) = healthy();
+    site.cluster.origins[away].process.kill();
+    let link = |it| if it == away { "down" } else { "up" };
+    let expected =
+        json!([0, 1, 2].map(|it| json!({"name": format!("origin-{it}"), "link": link(it)})));
+    until_ok(SOON, || {
+        let status = site.edges[0].must("GET /node");
+        (status["origins"] == expected)
+            .then_some(())
+            .ok_or(status.to_string())
+    });
+}
