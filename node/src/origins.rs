@@ -5,6 +5,7 @@
 //! | make single calls to one origin | [`Client::origin`] |
 //! | get an answer that any origin may have | [`ask_any`] |
 //! | ask or tell all origins | [`ask_all`] |
+//! | ask all origins, and stop when the answers are enough | [`gather`] |
 //! | keep a stream to any one origin | [`OriginList::follow_one`] |
 //! | keep a stream to each origin | [`Client::dial`], with [`PerAddress`](crate::link::PerAddress) |
 //!
@@ -26,7 +27,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
-pub use self::asking::{Answers, Call, ask_all, ask_any};
+pub use self::asking::{Answers, Call, Gathering, ask_all, ask_any, gather};
 pub use self::list::OriginList;
 use self::origin::Connection;
 pub use self::origin::Origin;
@@ -121,6 +122,13 @@ impl Client {
         });
         *used = now;
         connection.clone()
+    }
+
+    /// Counts an origin as silent without waiting for a probe, because other origins say that it is absent.
+    pub fn presume_silent(&self, address: &Address) {
+        // The pool keeps the knowledge until the first call.
+        let _pooled = self.connection(address);
+        self.shared.silence(address).handle_absence();
     }
 
     /// Opens a connection for a long-lived stream, also to a silent origin.

@@ -39,7 +39,8 @@ struct Listing {
     stored: Vec<Piece>,
     /// The segment that is being recorded, so far.
     open: Option<Piece>,
-    is_live: bool,
+    /// The stream is live, and no origin that has answered carries it.
+    is_live_elsewhere: bool,
     is_recorded: bool,
     /// The origins that have not answered.
     silent: Vec<String>,
@@ -114,7 +115,8 @@ impl Media {
             }
         };
         let lacks_open = listing.is_recorded && (is_early || listing.open.is_none());
-        let may_be_recorded = listing.is_live && !listing.is_recorded && !listing.silent.is_empty();
+        let may_be_recorded =
+            listing.is_live_elsewhere && !listing.is_recorded && !listing.silent.is_empty();
         let is_last = round == ROUNDS;
         if (lacks_open || !listing.is_complete) && !is_last || may_be_recorded && round < ATTEMPTS {
             return Ok(false);
@@ -243,7 +245,7 @@ async fn list(
     Ok(Ok(Listing {
         stored: stored.map_err(|_| malformed())?,
         open: open.map_err(|_| malformed())?,
-        is_live: all.live,
+        is_live_elsewhere: all.live && !all.carried,
         silent: all.silent,
         is_recorded: all.recording,
         is_complete: all.complete,

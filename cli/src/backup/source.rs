@@ -63,7 +63,7 @@ impl<'a> Source<'a> {
     where
         R: Route<Response: DeserializeOwned>,
     {
-        R::response(&self.call(route.call(), ATTEMPTS).await?).map_err(|_| malformed())
+        R::response(&self.call(route.call(), ATTEMPTS, PAUSE).await?).map_err(|_| malformed())
     }
 
     /// The streams that may have a recording.
@@ -113,8 +113,10 @@ impl<'a> Source<'a> {
         loop {
             let origin = origin.into();
             let query = (OriginQuery { origin }, PageQuery::longest(after));
-            // A backup goes on without the files of a silent origin, and each attempt waits for it.
-            let reply = self.call(ListApplicationFiles { query }.call(), 2).await?;
+            // A backup goes on without the files of a silent origin. Their list needs no leader, so a pause would not help.
+            let reply = self
+                .call(ListApplicationFiles { query }.call(), 2, Duration::ZERO)
+                .await?;
             let page = ListApplicationFiles::response(&reply).map_err(|_| malformed())?;
             files.extend(page.files);
             after = page.paging.next;
@@ -127,30 +129,33 @@ impl<'a> Source<'a> {
     /// The verified file of a segment. The caller repeats a request that the cluster has answered with an error.
     pub(super) async fn segment(self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Error> {
         let (name, query) = (piece.to_string(), key.path().as_str().into());
-        let file = self.call(GetSegment { name, query }.call(), 1).await?.body;
+        let file = self
+            .call(GetSegment { name, query }.call(), 1, PAUSE)
+            .await?
+            .body;
         match api::recordings::check_segment(piece, &file) {
             Ok(()) => Ok(file),
             Err(_) => Err(Error::Status(502, "it has arrived damaged".to_owned())),
         }
     }
 
-    /// `answers` is how many responses with status 503 end the attempts.
-    async fn call(self, call: ApiCall, answers: usize) -> Result<ApiReply, Error> {
+    /// The attempts end after `answers` responses with status 503, with `pause` between them.
+    async fn call(self, call: ApiCall, answers: usize, pause: Duration) -> Result<ApiReply, Error> {
         let mut attempt = 1;
         loop {
-            match self.0.call(TIMEOUT, call.clone()).await {
+            let pause = match self.0.call(TIMEOUT, call.clone()).await {
                 Ok(reply) if reply.status == 200 => return Ok(reply),
-                Ok(reply) if reply.status == 503 && attempt < answers => {}
+                Ok(reply) if reply.status == 503 && attempt < answers => pause,
                 Ok(reply) => {
                     let why = reply.success().err();
                     let why = why.unwrap_or_else(|| format!("status {}", reply.status));
                     return Err(Error::Status(reply.status, why));
                 }
-                Err(Failure::NoConnection(_)) if attempt < ATTEMPTS => {}
+                Err(Failure::NoConnection(_)) if attempt < ATTEMPTS => PAUSE,
                 Err(failure) => return Err(Error::Fatal(failure)),
-            }
+            };
             attempt += 1;
-            tokio::time::sleep(PAUSE).await;
+            tokio::time::sleep(pause).await;
         }
     }
 }

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use api::{ApiCall, ApiReply, Content, Error};
 use fabric::v1::operate_client::OperateClient;
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
-use node::origins::{Origin, OriginList};
-use tokio::time::Instant;
+use node::origins::{Origin, OriginList, gather};
+use node::task::boxed;
 
 /// How long origins may take to say whether they have a leader.
 const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -22,21 +20,22 @@ pub const DEPLOY_TIMEOUT: Duration = Duration::from_secs(40);
 pub struct Chosen(Origin);
 
 impl Chosen {
-    /// The first origin that has a leader, or else any. A paused origin is not chosen: it would carry out the
+    /// The first origin that has a leader and the nodes' reports, or else any. A paused origin is not chosen: it would carry out the
     /// request when it wakes, and might delete a later recording.
     pub async fn among(origins: &OriginList) -> Result<Self, Error> {
-        let ask = |origin: Origin| async move {
+        let mut answers = gather(origins.all(), CHOICE_TIMEOUT, |origin| {
             let mut client = OperateClient::new(origin.clone());
-            let reply = client.call(fabric::v1::ApiCall::default()).await.ok()?;
-            Some((Self(origin), reply.get_ref().status == 200))
-        };
-        let mut asked: FuturesUnordered<_> = origins.all().into_iter().map(ask).collect();
-        let (until, mut any) = (Instant::now() + CHOICE_TIMEOUT, None);
-        while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
+            boxed(async move {
+                let reply = client.call(fabric::v1::ApiCall::default()).await?;
+                Ok((Self(origin), reply.get_ref().status == 200))
+            })
+        });
+        let mut any = None;
+        while let Some(answer) = answers.next().await {
             match answer {
-                Some((origin, true)) => return Ok(origin),
-                Some((origin, false)) => any = Some(origin),
-                None => {}
+                Ok((origin, true)) => return Ok(origin),
+                Ok((origin, false)) => any = Some(origin),
+                Err(_) => {}
             }
         }
         any.ok_or_else(|| Error::Unavailable("no origin answers".into()))

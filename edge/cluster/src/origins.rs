@@ -7,7 +7,7 @@ mod logs;
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use fabric::v1::{self, cluster_client::ClusterClient};
@@ -48,6 +48,7 @@ struct Shared {
     addresses: watch::Sender<Addresses>,
     problems: watch::Sender<Problems>,
     following: Following,
+    absent_at_start: OnceLock<usize>,
 }
 
 /// How origins are dialled.
@@ -132,6 +133,15 @@ impl Origins {
     /// No origin with a Raft log answers at this address.
     pub(crate) fn handle_silence(&self, address: &Address) {
         self.change_logs(|logs| logs.handle_silence(address));
+    }
+
+    /// The origins at this many addresses were absent when the edge checked its name.
+    pub(crate) fn set_absent_at_start(&self, count: usize) {
+        let _ = self.0.absent_at_start.set(count);
+    }
+
+    pub(crate) fn absent_at_start(&self) -> usize {
+        self.0.absent_at_start.get().copied().unwrap_or_default()
     }
 
     /// The Raft log that this edge follows.

@@ -350,6 +350,8 @@ impl Task {
             )
         });
         self.placement
+            .handle_absent(setup.origins.absent_at_start());
+        self.placement
             .handle_addresses(self.connections.len(), now());
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use tokio::time::Instant;
 use tonic::Status;
 
 use super::{Origin, SLOW_CALL};
@@ -23,6 +24,45 @@ pub fn ask_all<'a, T: Send + 'a>(
     let names: Vec<_> = origins.iter().map(|it| it.name().to_owned()).collect();
     let answers = join_all(calls(origins, timeout, &ask));
     boxed(async move { names.into_iter().zip(answers.await).collect() })
+}
+
+/// Calls all origins at the same time, for a caller that may not need every answer.
+pub fn gather<'a, T: Send + 'a>(
+    origins: Vec<Origin>,
+    timeout: Duration,
+    ask: impl Fn(Origin) -> Call<'a, T>,
+) -> Gathering<'a, T> {
+    Gathering {
+        asked: origins.len(),
+        running: origins.into_iter().map(ask).collect(),
+        deadline: Instant::now() + timeout,
+    }
+}
+
+/// The answers to [`gather`]. Dropping this value cancels the remaining calls.
+pub struct Gathering<'a, T> {
+    asked: usize,
+    running: FuturesUnordered<Call<'a, T>>,
+    deadline: Instant,
+}
+
+impl<T> Gathering<'_, T> {
+    /// How many origins were asked.
+    #[must_use]
+    pub const fn asked(&self) -> usize {
+        self.asked
+    }
+
+    /// The next answer. `None` once all origins have answered or failed, or the time is over.
+    pub async fn next(&mut self) -> Option<Result<T, Status>> {
+        let next = tokio::time::timeout_at(self.deadline, self.running.next());
+        next.await.ok()?
+    }
+
+    /// Gives the remaining origins at most this much more time.
+    pub fn end_within(&mut self, time: Duration) {
+        self.deadline = self.deadline.min(Instant::now() + time);
+    }
 }
 
 /// Calls origins in the given order, but silent ones last, until the caller has a good answer. A slow call gets a second one

@@ -53,9 +53,17 @@ impl Silence {
         self.change(Watch::handle_answer);
     }
 
-    /// Probes the origin for as long as the watch asks for it and a connection to the address is left.
     pub(super) fn handle_slow_call(self: &Arc<Self>) {
-        if !self.is_probe_due_after(Watch::handle_slow_call) {
+        self.probe_after(Watch::handle_slow_call);
+    }
+
+    pub(super) fn handle_absence(self: &Arc<Self>) {
+        self.probe_after(Watch::handle_absence);
+    }
+
+    /// Probes the origin for as long as the watch asks for it and a connection to the address is left.
+    fn probe_after(self: &Arc<Self>, call: fn(&mut Watch)) {
+        if !self.is_probe_due_after(call) {
             return;
         }
         let _runtime = self.shared.runtime.as_ref().map(Handle::enter);

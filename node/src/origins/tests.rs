@@ -165,3 +165,27 @@ async fn a_timeout_of_one_origin_keeps_the_answers_of_the_others() {
     assert_eq!(late.unwrap_err().message(), "9000 does not answer");
     assert_eq!((name.as_str(), answer.unwrap()), ("10", 10));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_gathering_ends_when_its_caller_has_waited_enough() {
+    let (mut answers, began) = (
+        gather(delayed(&["9000", "10", "200"]), HOUR, delay),
+        Instant::now(),
+    );
+    let mut all = Vec::new();
+    while let Some(answer) = answers.next().await {
+        all.push(answer.unwrap());
+        answers.end_within(Duration::from_millis(250));
+    }
+    assert_eq!((all, answers.asked()), (vec![10, 200], 3));
+    assert_eq!(began.elapsed().as_millis(), 260);
+}
+
+#[tokio::test]
+async fn an_origin_that_is_presumed_silent_is_probed_until_it_answers() {
+    let (client, (listener, address)) = (client(), frozen().await);
+    client.presume_silent(&address);
+    assert!(client.origin(&address).is_silent());
+    serve(listener);
+    until(|| !client.origin(&address).is_silent()).await;
+}

@@ -24,8 +24,12 @@ use tonic::{Request, Response, Status, Streaming};
 use super::slots::Slots;
 use crate::directory::names::Names;
 use crate::directory::{Counts, Directory, Life, Output, PeersLinkId, Presence};
+use crate::reports::Reports;
 use node::clock::now;
 use origin_config::limits::{HELLO_TIMEOUT, Limits, PEERS_QUEUE};
+
+/// How long a name check waits for the members. An edge must be able to start while the Raft log is busy.
+const ABSENT_TIMEOUT: std::time::Duration = std::time::Duration::from_millis(100);
 
 /// The directory, and the links of the edges to it. Clones refer to the same one.
 #[derive(Clone, Default)]
@@ -146,15 +150,20 @@ impl SharedDirectory {
 #[derive(Clone)]
 pub struct Service {
     shared: SharedDirectory,
+    reports: Reports,
     slots: Slots,
 }
 
 impl Service {
-    pub fn server(shared: SharedDirectory, limits: &Limits) -> PeersServer<Self> {
+    pub fn server(shared: SharedDirectory, reports: Reports, limits: &Limits) -> PeersServer<Self> {
         let slots = Slots::per_link(limits);
-        PeersServer::new(Self { shared, slots })
-            .max_decoding_message_size(GRPC_MESSAGE_MAX)
-            .max_encoding_message_size(GRPC_MESSAGE_MAX)
+        PeersServer::new(Self {
+            shared,
+            reports,
+            slots,
+        })
+        .max_decoding_message_size(GRPC_MESSAGE_MAX)
+        .max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
 }
 
@@ -207,6 +216,7 @@ impl Peers for Service {
         model::EdgeId::new(&edge)
             .map_err(|error| Status::invalid_argument(format!("Greeting.edge: {error}")))?;
         let life = Life { edge, incarnation };
+        let absent = tokio::time::timeout(ABSENT_TIMEOUT, self.reports.absent_origins()).await;
         let mut state = self.shared.lock();
         let connected = state.directory.is_name_in_use(&life);
         let taken = state.names.is_taken(&life, connected, now());
@@ -216,6 +226,7 @@ impl Peers for Service {
         Ok(Response::new(NameCheck {
             taken,
             known_millis: u64::try_from(known.as_millis()).unwrap_or(u64::MAX),
+            absent_origins: absent.unwrap_or(0).try_into().unwrap_or(u32::MAX),
         }))
     }
 }

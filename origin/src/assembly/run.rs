@@ -200,7 +200,11 @@ impl Origin {
             .add_service(media.server())
             .add_service(recordings.server())
             .add_service(operators.server())
-            .add_service(service::peers::Service::server(directory.clone(), limits))
+            .add_service(service::peers::Service::server(
+                directory.clone(),
+                reports.clone(),
+                limits,
+            ))
             .add_service(service::detours::Service::server(
                 raft.clone(),
                 stopped.clone(),

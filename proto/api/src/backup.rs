@@ -56,6 +56,7 @@ pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Stor
     StoredSegments {
         segments,
         live: lists.iter().any(|it| it.published),
+        carried: lists.iter().any(|it| it.carries),
         recording: lists.iter().any(|it| it.recording),
         open: lists.iter().find_map(|it| owned(&it.newest)),
         complete: !is_short,

@@ -102,6 +102,12 @@ impl Watch {
         }
     }
 
+    /// Other origins say that this one is absent, and it has missed a call. That stands for the first probe.
+    pub fn handle_absence(&mut self) {
+        self.outages += u64::from(!std::mem::replace(&mut self.is_silent, true));
+        self.handle_slow_call();
+    }
+
     /// Whether the driver opens a new connection now. It reports the result to [`Self::handle_probe`].
     pub fn poll_probe(&mut self, now: Instant) -> bool {
         let is_due = self.probe == Probe::Due;

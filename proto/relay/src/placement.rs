@@ -46,8 +46,8 @@ use crate::telemetry::Traces;
 pub const SETTLE: Duration = Duration::from_secs(2);
 
 /// An edge that starts connects to some origins before others, and would place streams where no other
-/// edge looks. So it places none until all known addresses have answered, or until this time has
-/// passed.
+/// edge looks. So it places none until all known addresses have answered, except those of absent
+/// origins, or until this time has passed.
 pub const DISCOVERY: Duration = Duration::from_secs(3);
 
 /// Places publications and subscriptions at origins. See the [module](self).
@@ -56,6 +56,8 @@ pub struct Placement<T: Traces> {
     settings: Settings,
     /// Known addresses of origins. One origin may have several.
     addresses: usize,
+    /// How many of them the discovery does not wait for.
+    absent: usize,
     /// While set, no stream is placed. See [`DISCOVERY`].
     discovery_ends: Option<Instant>,
     links: BTreeMap<LinkId, Link>,
@@ -92,6 +94,7 @@ impl<T: Traces> Placement<T> {
         Self {
             settings,
             addresses: 0,
+            absent: 0,
             discovery_ends: None,
             links: BTreeMap::new(),
             publications: BTreeMap::new(),
@@ -117,6 +120,11 @@ impl<T: Traces> Placement<T> {
             self.wake_by(ends);
         }
         self.addresses = count;
+    }
+
+    /// Other origins have said that the origins at this many addresses are absent. No edge places streams there.
+    pub const fn handle_absent(&mut self, count: usize) {
+        self.absent = count;
     }
 
     /// A link to an origin is up.
@@ -251,7 +259,7 @@ impl<T: Traces> Placement<T> {
     /// Updates the set of reachable origins.
     fn count_origins(&mut self) {
         // One origin may have several addresses, so links are counted, not origins.
-        if self.links.len() >= self.addresses {
+        if self.links.len() + self.absent >= self.addresses {
             self.discovery_ends = None;
         }
         let mut reachable = BTreeSet::new();

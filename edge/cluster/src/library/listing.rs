@@ -5,14 +5,11 @@ use std::time::Duration;
 
 use api::sessions::Reports;
 use fabric::v1::{CatalogRow, RecordingList, RecordingQuery};
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use model::StreamKey;
-use node::origins::Origin;
+use node::origins::{Call, Origin, gather};
 use recording::limits::PIECE_MS_MAX;
 use recording::{Catalog, Piece, Timeline, packed};
 use tokio::time::Instant;
-use tonic::Status;
 use tracing::debug;
 
 use super::{Audience, Found, Library, PATIENCE, client};
@@ -132,28 +129,23 @@ impl Library {
         known_bytes: u64,
         timeout: Duration,
     ) -> Answers {
-        let asked = self
-            .origins(key)
-            .into_iter()
-            .map(|origin| list(origin, query.clone()));
-        let mut asked: FuturesUnordered<_> = asked.collect();
+        let mut asked = gather(self.origins(key), timeout, |it| list(it, query.clone()));
         let mut answers = Answers {
-            unanswered: asked.len(),
+            unanswered: asked.asked(),
             bytes: known_bytes,
             ..Answers::default()
         };
         let began = Instant::now();
-        let mut until = began + timeout;
-        while let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await {
+        while let Some(answer) = asked.next().await {
             match answer {
                 Ok(lists) => {
                     answers.add(lists);
-                    until = until.min((began + PATIENCE).max(Instant::now() + OTHERS_TIMEOUT));
+                    asked.end_within(PATIENCE.saturating_sub(began.elapsed()).max(OTHERS_TIMEOUT));
                     if answers
                         .listed()
                         .is_none_or(|listed| answers.bytes >= listed.bytes)
                     {
-                        until = until.min(Instant::now() + OTHERS_TIMEOUT);
+                        asked.end_within(OTHERS_TIMEOUT);
                     }
                 }
                 Err(status) => {
@@ -300,14 +292,13 @@ impl Answers {
     }
 }
 
-pub(super) async fn list(
-    origin: Origin,
-    query: RecordingQuery,
-) -> Result<Vec<RecordingList>, Status> {
-    let mut messages = client(origin).list(query).await?.into_inner();
-    let mut lists = Vec::new();
-    while let Some(list) = messages.message().await? {
-        lists.push(list);
-    }
-    Ok(lists)
+pub(super) fn list(origin: Origin, query: RecordingQuery) -> Call<'static, Vec<RecordingList>> {
+    node::task::boxed(async move {
+        let mut messages = client(origin).list(query).await?.into_inner();
+        let mut lists = Vec::new();
+        while let Some(list) = messages.message().await? {
+            lists.push(list);
+        }
+        Ok(lists)
+    })
 }

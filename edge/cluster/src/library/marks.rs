@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use api::sessions::Reports;
 use fabric::v1::RecordingQuery;
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use model::StreamKey;
+use node::origins::gather;
 use quick_cache::sync::Cache;
 use recording::Piece;
 use tokio::sync::Mutex;
@@ -103,20 +102,17 @@ impl Library {
         };
         let gives_up = Instant::now() + PREPARING_PATIENCE;
         loop {
-            let origins = self.origins(key).into_iter();
-            let asked = origins.map(|origin| list(origin, query.clone()));
-            let mut asked: FuturesUnordered<_> = asked.collect();
-            let (count, mut reports, mut has_answer) = (asked.len(), Reports::default(), false);
-            let mut until = Instant::now() + PATIENCE;
+            let mut asked = gather(self.origins(key), PATIENCE, |it| list(it, query.clone()));
+            let (count, mut reports, mut has_answer) = (asked.asked(), Reports::default(), false);
             while (wants_all || reports.certain <= count / 2)
-                && let Ok(Some(answer)) = tokio::time::timeout_at(until, asked.next()).await
+                && let Some(answer) = asked.next().await
             {
                 if let Some(first) = answer.iter().flatten().next() {
                     has_answer = true;
                     reports.add(first.sessions.as_ref());
                 }
                 if reports.certain > 0 {
-                    until = until.min(Instant::now() + OTHERS_TIMEOUT);
+                    asked.end_within(OTHERS_TIMEOUT);
                 }
             }
             if reports.certain > 0 {

@@ -3,7 +3,10 @@
 //! The log, the metrics and the directory of peers identify edges by name; two edges with one name would
 //! end each other's publishes and writes. So an edge that starts first asks the origins whether another
 //! running process has its name.
+//!
+//! The answers also say how many origins are absent, so that the edge does not have to find that out by timeouts.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::time::Duration;
 
@@ -76,6 +79,26 @@ enum Round {
     Unknown,
 }
 
+/// The origins that have missed a round.
+#[derive(Default)]
+struct Missing {
+    unanswered: BTreeSet<Address>,
+    /// How many origins are absent, as the others say. An edge may know them by other addresses, so only the number is compared.
+    absent: u32,
+}
+
+impl Missing {
+    /// Gives up on the addresses without an answer, unless one of them may lead to an origin that is only slow.
+    fn skip(self, setup: &LinkSetup) {
+        if self.unanswered.len() <= self.absent as usize {
+            setup.origins.set_absent_at_start(self.unanswered.len());
+            self.unanswered
+                .iter()
+                .for_each(|it| setup.client.presume_silent(it));
+        }
+    }
+}
+
 async fn until_free(
     setup: &LinkSetup,
     addresses: &watch::Receiver<Addresses>,
@@ -90,8 +113,12 @@ async fn until_free(
     let mut said = false;
     let quiet_until = Instant::now() + QUIET_START;
     loop {
-        match ask_all(setup, addresses, quiet_until).await {
-            Round::Free(known) if refused.is_none() || known >= KNOWN_FOR => break,
+        let mut missing = Missing::default();
+        match ask_all(setup, addresses, quiet_until, &mut missing).await {
+            Round::Free(known) if refused.is_none() || known >= KNOWN_FOR => {
+                missing.skip(setup);
+                break;
+            }
             Round::Taken => {
                 unanswered = 0;
                 let since = *refused.get_or_insert_with(Instant::now);
@@ -121,8 +148,10 @@ async fn ask_all(
     setup: &LinkSetup,
     addresses: &watch::Receiver<Addresses>,
     quiet_until: Instant,
+    missing: &mut Missing,
 ) -> Round {
     let addresses = addresses.borrow().clone();
+    missing.unanswered.clone_from(&addresses);
     let mut asked: FuturesUnordered<_> = addresses
         .iter()
         .map(|address| async move {
@@ -130,7 +159,7 @@ async fn ask_all(
             let failed = match asked {
                 Ok(Ok(answer)) => {
                     setup.origins.set_problem(address, None);
-                    return Some(answer);
+                    return Some((address, answer));
                 }
                 Ok(Err(error)) => {
                     node::link::warn_if_refused(address, &*error);
@@ -158,9 +187,11 @@ async fn ask_all(
         match answer {
             None => return round,
             Some(None) => {}
-            Some(Some(NameCheck { taken: true, .. })) => return Round::Taken,
-            Some(Some(NameCheck { known_millis, .. })) => {
-                let known = Duration::from_millis(known_millis);
+            Some(Some((_, NameCheck { taken: true, .. }))) => return Round::Taken,
+            Some(Some((address, answer))) => {
+                missing.unanswered.remove(address);
+                missing.absent = missing.absent.max(answer.absent_origins);
+                let known = Duration::from_millis(answer.known_millis);
                 round = match round {
                     Round::Free(longer) => Round::Free(longer.max(known)),
                     Round::Unknown | Round::Taken => {

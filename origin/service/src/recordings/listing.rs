@@ -59,6 +59,7 @@ impl Service {
         let mut head = RecordingList {
             published: self.hub.is_claimed(key),
             recording: self.recorder.records(key),
+            carries: self.hub.publication(key).is_some(),
             keeps_all: self.recorder.keeps_all(key),
             ..RecordingList::default()
         };

@@ -85,7 +85,7 @@ pub struct EdgeStatus {
     pub groups: u64,
     /// The members of those groups.
     pub members: u64,
-    /// The origins that the edge is connected to.
+    /// The origins that the edge knows of.
     pub origins: Vec<OriginLink>,
     pub exchanges: Vec<Exchange>,
     pub jobs: Vec<EdgeJob>,

@@ -257,6 +257,16 @@ fn an_edge_that_cannot_reach_every_address_serves_with_the_others_after_its_disc
 }
 
 #[test]
+fn an_edge_does_not_wait_for_an_origin_that_is_known_to_be_absent() {
+    let mut edge = Edge::start(3);
+    edge.placement.handle_absent(1);
+    edge.up(1, "origin-0");
+    edge.up(2, "origin-1");
+    assert_eq!(edge.reachable(), ["origin-0", "origin-1"]);
+    assert_eq!(edge.now, edge.begin);
+}
+
+#[test]
 fn an_edge_that_reaches_every_address_serves_at_once_though_two_lead_to_one_origin() {
     let mut edge = Edge::connected(&["origin-0", "origin-0"]);
     assert_eq!(edge.reachable(), ["origin-0"]);
