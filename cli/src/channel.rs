@@ -12,10 +12,10 @@ use api::input::{
     PullOptions, RenditionOptions,
 };
 use api::response::{Channel, Done};
-use api::settings::Changes;
 use api::{Route, routes};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use settings::channel::Changes;
 
 use self::parts::{Destination, Link, One, Poster};
 use self::show::Site;

@@ -38,9 +38,9 @@ use crate::admin::api::Backend;
 use crate::admin::status::Operators;
 use edge_access::{AccessError, Gate};
 use edge_cluster::apps::{self, Apps};
-use edge_cluster::cards::Cards;
 use edge_cluster::leases;
 use edge_cluster::library::Library;
+use edge_cluster::posters::Posters;
 use edge_cluster::{origins, streams};
 use edge_config::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
 use edge_config::{Config, Exchange, PassphraseError, Unusable, load_exchanges};
@@ -244,7 +244,7 @@ impl Edge {
             segments: Lives::new(streams.0.clone()),
             recordings: Recordings::new(library.clone()),
             tunnels,
-            channels: http::ChannelPages::new(gate.clone(), Cards::new(listed.clone(), &budget)),
+            channels: http::ChannelPages::new(gate.clone(), Posters::new(listed.clone(), &budget)),
             console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
             page: http::PageSettings::load(&config.http)?,

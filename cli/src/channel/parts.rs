@@ -227,7 +227,7 @@ async fn add<R: Route<Response = AddedRule>>(
 
 /// A file that is too large is refused here, because the server would close the connection during its upload.
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let (mut bytes, most) = (Vec::new(), api::channels::Poster::BYTES_MAX);
+    let (mut bytes, most) = (Vec::new(), api::channels::poster::BYTES_MAX);
     let read = File::open(path).and_then(|it| it.take(most as u64 + 1).read_to_end(&mut bytes));
     match read.map_err(|source| failure(path, source))? > most {
         true => Err(Failure::Unusable {

@@ -217,7 +217,7 @@ fn recording(it: &Channel) -> String {
             node::config::format_duration(Duration::from_secs(seconds))
         ),
     };
-    let state = if settings.record { "on" } else { "off" };
+    let state = if it.summary.record { "on" } else { "off" };
     format!("{state}; recordings are kept {kept}")
 }
 

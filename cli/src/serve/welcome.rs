@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use api::input::{NewChannel, NewKey, PageQuery, Rotation};
 use api::routes::{CreateChannel, IssueKey, ListChannels, ListKeys, RotateKey};
-use api::settings::Changes;
 use api::{ApiCall, ApiReply, Route};
 use edge::Edge;
 use node::address::reachable;
@@ -17,6 +16,7 @@ use node::certificate::write_private;
 use node::process::Failure;
 use node_admin::Api;
 use serde::de::DeserializeOwned;
+use settings::channel::Changes;
 use tracing::warn;
 
 use super::settings::Settings;

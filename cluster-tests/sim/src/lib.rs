@@ -45,6 +45,11 @@
 //! kept; a stream must have one publisher; no wait may last for ever. The module `broadcast` has the
 //! rules.
 //!
+//! # Channels
+//!
+//! The leader is killed during a request that changes a channel. The channel must be entirely old or entirely new. The module
+//! `channels` has the rules.
+//!
 //! # HLS
 //!
 //! Edges cut a stream into segments and pack it, while processes pause, links fail in one direction and wall
@@ -74,6 +79,7 @@
 )]
 
 mod broadcast;
+mod channels;
 mod client;
 mod clock;
 mod dice;
@@ -90,6 +96,7 @@ mod world;
 
 use std::time::Duration;
 
+pub use channels::{ChannelCounts, every_step as channel_requests};
 pub use client::Tally;
 pub use dice::Dice;
 pub use durable::Durable;
@@ -127,6 +134,8 @@ pub enum Worlds {
     Rooms,
     /// Only broadcasts.
     Broadcast,
+    /// Only channels.
+    Channels,
     /// Only HLS.
     Hls,
     /// Only leases and recordings.
@@ -142,10 +151,11 @@ impl std::str::FromStr for Worlds {
             "ledger" => Ok(Self::Ledger),
             "rooms" => Ok(Self::Rooms),
             "broadcast" => Ok(Self::Broadcast),
+            "channels" => Ok(Self::Channels),
             "hls" => Ok(Self::Hls),
             "durable" => Ok(Self::Durable),
             other => Err(format!(
-                "unknown world {other:?}: use all, ledger, rooms, broadcast, hls or durable"
+                "unknown world {other:?}: use all, ledger, rooms, broadcast, channels, hls or durable"
             )),
         }
     }
@@ -257,6 +267,12 @@ pub fn run(options: Options) -> Result<Report, String> {
         report.moves = counts.moves;
         report.frames = counts.frames;
         report.fingerprint ^= counts.fingerprint;
+    }
+    if matches!(options.worlds, Worlds::All | Worlds::Channels) {
+        channels::run(options.seed).map_err(|error| {
+            let again = again(options, "channels");
+            format!("seed {} (channels), at {error} -- {again}", options.seed)
+        })?;
     }
     if matches!(options.worlds, Worlds::All | Worlds::Hls) {
         let counts = hls::run(options.seed, options.trouble, options.trace).map_err(|error| {

@@ -93,3 +93,11 @@ fn seeds_that_have_found_faults_of_jobs_and_recordings_pass() {
         run(options).unwrap();
     }
 }
+
+#[test]
+fn a_channel_is_entirely_old_or_entirely_new_whenever_the_leader_is_killed() {
+    let counts = selvage_sim::channel_requests().unwrap();
+    let outcomes = [counts.lost, counts.unanswered, counts.acknowledged];
+    assert!(outcomes.iter().all(|count| *count > 0), "{counts:?}");
+    println!("{counts:?}");
+}

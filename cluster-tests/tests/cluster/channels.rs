@@ -2,6 +2,7 @@
 
 mod cluster;
 mod server;
+pub(crate) mod update;
 
 use std::net::SocketAddr;
 

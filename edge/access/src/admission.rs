@@ -252,7 +252,9 @@ impl Gate {
                     let is_publish = verb == access::Verb::Publish;
                     let subject = grant.caller().subject(&stream.path(), self.now().unix);
                     let is_concealed = is_publish && self.has_key_in(stream);
+                    let is_preview = self.machine().has_preview(&grant);
                     self.sessions().prepare(About {
+                        is_preview,
                         is_publish,
                         is_concealed,
                         subject: subject.map(str::to_owned),

@@ -299,6 +299,7 @@ impl Grant<Publish> {
         trace.grant((!is_concealed).then_some(&stream));
         let session = gate.sessions().prepare(About {
             is_publish: true,
+            is_preview: false,
             is_concealed,
             stream,
             address: granted.caller().peer().ip(),

@@ -26,12 +26,13 @@ use std::time::Duration;
 
 use access::gate::{self, Knowledge, Now, Settings};
 pub use access::gate::{Caller, Cause, Connect, Delete, Play, Publish, Refusal, Request};
-use access::issued::IssuedKeys;
 use access::{Network, Policy, Verb};
 use node::budget::Budget;
 use node::problems::LastError;
 use parking_lot::{Mutex, MutexGuard};
 use problems::{Code, Inspection};
+use settings::Tables;
+use settings::follow::ForGate;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -58,6 +59,8 @@ pub struct Gate(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     machine: Mutex<gate::Gate>,
+    /// The copy of the followed tables that the machine knows.
+    settings: Mutex<Arc<Tables>>,
     in_force: watch::Receiver<Arc<InForce>>,
     /// What the rules are made of.
     config: watch::Sender<Arc<Access>>,
@@ -115,6 +118,7 @@ impl Gate {
         let policy = in_force.borrow_and_update().policy.clone();
         let inner = Arc::new(Inner {
             machine: Mutex::new(gate::Gate::new(policy, settings)),
+            settings: Mutex::default(),
             in_force: in_force.clone(),
             config,
             changed: watch::Sender::default(),
@@ -262,15 +266,19 @@ impl Gate {
         self.0.changed.send_replace(());
     }
 
-    /// Reads or changes the issued keys. `change` returns whether somebody may have lost access.
-    pub fn change_issued(&self, change: impl FnOnce(&mut IssuedKeys) -> bool) {
+    /// This edge's copy of the [followed tables](settings::follow). The copy decides nothing: what it says about a channel is
+    /// only for clients with a grant.
+    pub fn settings(&self) -> Arc<Tables> {
+        self.0.settings.lock().clone()
+    }
+
+    /// Enforces a new copy of the followed tables. Only one task calls this.
+    pub fn set_settings(&self, tables: Arc<Tables>) {
+        let change = ForGate::between(&self.settings(), &tables);
         let now = self.now();
-        let is_less = {
-            let mut machine = self.machine();
-            let is_less = change(machine.issued());
-            machine.note_deleted_channels(now);
-            is_less
-        };
+        // The machine is never behind the copy, so a grant that is reviewed after a read of the copy covers what was read.
+        let is_less = change.apply(&mut self.machine(), now);
+        *self.0.settings.lock() = tables;
         self.0.changed.send_if_modified(|()| is_less);
     }
 
@@ -300,7 +308,7 @@ impl Gate {
     }
 
     /// The cluster has reported which publishes are renditions of other streams.
-    pub fn learn_suffixes(&self, suffixes: Vec<gate::Suffixes>) {
+    pub fn learn_suffixes(&self, suffixes: Vec<access::channel::Suffixes>) {
         let is_new = self.machine().learn_suffixes(suffixes);
         self.0.changed.send_if_modified(|()| is_new);
     }

@@ -5,7 +5,6 @@
 )]
 
 pub mod apps;
-pub mod cards;
 pub mod jobs;
 pub mod leases;
 pub mod library;
@@ -13,5 +12,6 @@ pub mod link;
 pub mod operate;
 pub mod origins;
 pub mod peers;
+pub mod posters;
 pub mod replica;
 pub mod streams;

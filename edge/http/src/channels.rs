@@ -5,14 +5,15 @@ use std::sync::Arc;
 
 use access::channel::ChannelName;
 use access::gate::Channel;
-use api::channels::{Poster, Texts};
 use axum::Router;
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use model::{StreamKey, VhostName, url};
-use serde_json::json;
+use serde::Serialize;
+use settings::channel::Settings;
+use settings::poster::Poster;
 
 use super::Web;
 use super::refusal::refuse;
@@ -20,7 +21,7 @@ use super::sender::{Sender, Senders};
 use super::sharing::{preflight, share};
 use super::visits::Visits;
 use edge_access::{Gate, Grant, Play};
-use edge_cluster::cards::Cards;
+use edge_cluster::posters::Posters;
 
 /// A poster that is opened as a document loads nothing and runs nothing, and has no web origin.
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; sandbox";
@@ -29,15 +30,13 @@ const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; sandbox";
 #[derive(Clone)]
 pub struct ChannelPages {
     gate: Gate,
-    cards: Arc<Cards>,
+    posters: Arc<Posters>,
 }
 
 /// A channel, for a viewer who may play it.
 pub(super) struct Card {
     pub(super) name: ChannelName,
-    pub(super) is_private: bool,
-    pub(super) is_low_latency: bool,
-    pub(super) texts: Texts,
+    pub(super) settings: Settings,
     pub(super) poster: Option<Poster>,
 }
 
@@ -62,47 +61,38 @@ pub(super) fn routes(web: &Web) -> Router<Senders> {
 }
 
 impl ChannelPages {
-    pub fn new(gate: Gate, cards: Cards) -> Self {
-        let cards = Arc::new(cards);
-        Self { gate, cards }
+    pub fn new(gate: Gate, posters: Posters) -> Self {
+        let posters = Arc::new(posters);
+        Self { gate, posters }
     }
 
     /// The channel of a stream, for its page. This asks neither the webhook nor a script, and takes no quota slot. `None` if there is
-    /// no channel, the request may not play it, or no origin answers in time.
-    pub(super) async fn card_for(&self, sender: &Sender, stream: &StreamKey) -> Option<Card> {
+    /// no channel, or the request may not play it.
+    pub(super) fn card_for(&self, sender: &Sender, stream: &StreamKey) -> Option<Card> {
         let stream = access::spelling::canonical(stream.clone());
         if self.gate.channel(&stream) == Channel::Absent {
             return None;
         }
-        self.card(&sender.allowed(&self.gate, &stream)?).await.ok()
+        self.card(&sender.allowed(&self.gate, &stream)?).ok()
     }
 
-    async fn card(&self, grant: &Grant<Play>) -> Result<Card, Box<Response>> {
-        let (name, revision, is_private) = match self.gate.channel(grant.stream()) {
+    fn card(&self, grant: &Grant<Play>) -> Result<Card, Box<Response>> {
+        let name = match self.gate.channel(grant.stream()) {
             Channel::Absent => return Err(no_channel()),
             Channel::Unknown => return Err(unavailable()),
-            Channel::Known {
-                name,
-                revision,
-                is_private,
-            } => (name, revision, is_private),
+            Channel::Known(name) => name,
         };
-        let card = self
-            .cards
-            .card(&name, revision)
-            .await
-            .ok_or_else(unavailable)?;
-        // The channel may have become private during the fetch, and the texts may be newer than that.
-        let is_revoked = grant.watch().review(&self.gate).is_err();
-        if is_revoked {
-            return Err(unavailable());
-        }
+        let row = self.gate.settings().get(name.as_str()).row;
+        let settings::channel::Channel {
+            settings, poster, ..
+        } = row.ok_or_else(unavailable)?;
+        // The channel may have become private since the grant, and the texts may be newer than that.
+        let reviewed = grant.watch().review(&self.gate);
+        reviewed.map_err(|_| unavailable())?;
         Ok(Card {
             name,
-            is_private,
-            is_low_latency: card.low_latency,
-            texts: card.texts,
-            poster: card.poster,
+            settings,
+            poster,
         })
     }
 
@@ -119,7 +109,7 @@ impl ChannelPages {
             return Err(no_channel());
         }
         let grant = visits.admit_page(sender, stream, "channel").await?;
-        let card = self.card(&grant).await?;
+        let card = self.card(&grant)?;
         let response = match part {
             Part::Texts => texts(&card),
             Part::Poster => self.poster(&card, sender).await?,
@@ -130,14 +120,14 @@ impl ChannelPages {
     async fn poster(&self, card: &Card, sender: &Sender) -> Result<Response, Box<Response>> {
         let missing = || Box::new(refuse(StatusCode::NOT_FOUND, "this channel has no poster"));
         let poster = card.poster.as_ref().ok_or_else(missing)?;
-        let file = self.cards.poster(&card.name, poster).await;
+        let file = self.posters.file(&card.name, poster).await;
         // The cache lifetime is short, because the channel may become private.
         let cached = match url::values(sender.query(), "v").any(|it| it == poster.id) {
             true => "max-age=60",
             false => "no-cache",
         };
         let headers = [
-            (header::CONTENT_TYPE, poster.media_type()),
+            (header::CONTENT_TYPE, poster.media_type.as_str()),
             (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
             (header::CONTENT_SECURITY_POLICY, POLICY),
             (header::CACHE_CONTROL, cached),
@@ -146,11 +136,27 @@ impl ChannelPages {
     }
 }
 
+/// The response of `/selvage/channel`.
+#[derive(Serialize)]
+struct Texts<'a> {
+    description: &'a str,
+    name: &'a str,
+    off_air_text: &'a str,
+    poster: &'a Option<Poster>,
+    private: bool,
+    title: &'a str,
+}
+
 fn texts(card: &Card) -> Response {
-    let mut shown = json!(card.texts);
-    shown["name"] = card.name.as_str().into();
-    shown["private"] = card.is_private.into();
-    shown["poster"] = json!(card.poster);
+    let shown = serde_json::to_string(&Texts {
+        description: &card.settings.description,
+        name: card.name.as_str(),
+        off_air_text: &card.settings.off_air_text,
+        poster: &card.poster,
+        private: card.settings.private,
+        title: &card.settings.title,
+    });
+    let shown = shown.unwrap_or_default();
     let headers = [
         (header::CONTENT_TYPE, "application/json"),
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),

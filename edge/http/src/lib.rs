@@ -77,12 +77,12 @@ impl Web {
     /// What clients find at an edge with these access rules, which knows no recording.
     #[cfg(test)]
     fn with_rules(streams: &edge_cluster::streams::Handle, toml: &str) -> Self {
-        use edge_cluster::cards::Cards;
+        use edge_cluster::posters::Posters;
         let (gate, limits) = (Gate::with_rules(toml), edge_config::Limits::default());
         Self {
             senders: Senders::new(Vec::new(), Some(Vec::new()), &limits, gate.budget().clone()),
             visits: Visits::new(gate.clone(), limits.connections_per_address),
-            channels: ChannelPages::new(gate.clone(), Cards::unreachable(gate.budget())),
+            channels: ChannelPages::new(gate.clone(), Posters::unreachable(gate.budget())),
             gate,
             readers: Readers::new(streams, std::time::Duration::from_secs(10)),
             webrtc: None,

@@ -209,7 +209,7 @@ impl Streams {
                 let allowed = || (StatusCode::NO_CONTENT, [page::FOR_ALL]).into_response();
                 sender.explain_cross_origin().unwrap_or_else(allowed)
             }
-            (None, None) => Box::pin(watch::serve(web, &sender, path, bypass.is_some())).await,
+            (None, None) => watch::serve(web, &sender, path, bypass.is_some()),
         }
     }
 

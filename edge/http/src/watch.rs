@@ -147,7 +147,7 @@ pub(super) fn form(web: &Web) -> String {
 fn preview(card: &Card, site: &str, stream: &StreamKey) -> String {
     let path = stream.path();
     let path = url::encode_path(&path);
-    let title = match card.texts.title.as_str() {
+    let title = match card.settings.title.as_str() {
         "" => card.name.as_str(),
         title => title,
     };
@@ -163,7 +163,7 @@ fn preview(card: &Card, site: &str, stream: &StreamKey) -> String {
     };
     add("og:type", "website");
     add("og:title", title);
-    add("og:description", &card.texts.description);
+    add("og:description", &card.settings.description);
     add("og:url", &format!("{site}/{path}"));
     if let Some(poster) = &card.poster {
         add(
@@ -188,16 +188,16 @@ fn site(web: &Web, sender: &Sender, is_plain: bool) -> String {
 }
 
 /// Answers a request for a path that no other route has.
-pub(super) async fn serve(web: &Web, sender: &Sender, path: &str, is_plain: bool) -> Response {
+pub(super) fn serve(web: &Web, sender: &Sender, path: &str, is_plain: bool) -> Response {
     let key = StreamKey::at_path(VhostName::default_vhost(), path).ok();
     let Some(key) = key.filter(|it| !RESERVED.contains(&it.at.app.as_str())) else {
         let is_console = path == "selvage/admin" || path.starts_with("selvage/admin/");
         let why = if is_console { NO_CONSOLE } else { NO_SUCH_PATH };
         return refuse(StatusCode::NOT_FOUND, why);
     };
-    let card = web.channels.card_for(sender, &key).await;
-    let is_low_latency = card.as_ref().is_some_and(|it| it.is_low_latency);
-    let card = card.filter(|it| !it.is_private);
+    let card = web.channels.card_for(sender, &key);
+    let is_low_latency = card.as_ref().is_some_and(|it| it.settings.low_latency);
+    let card = card.filter(|it| !it.settings.private);
     // The programs that make link previews do not ask for HTML.
     if card.is_none() && !page::is_wanted(&sender.headers) {
         return refuse(StatusCode::NOT_FOUND, NO_SUCH_PATH);

@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use access::channel::Role;
 use fabric::v1::{self, Encoder, NodeActivity, SessionPage, Viewers};
 use model::prefetch::Footprint;
 use model::{Epoch, Frame, Kind, StreamKey};
@@ -42,6 +41,8 @@ struct Listed {
 #[derive(Debug)]
 pub struct About {
     pub is_publish: bool,
+    /// The viewer has an operator's preview.
+    pub is_preview: bool,
     pub stream: StreamKey,
     pub address: IpAddr,
     pub protocol: &'static str,
@@ -95,19 +96,13 @@ struct Began {
     wall_ms: u64,
 }
 
-impl About {
-    fn is_preview(&self) -> bool {
-        !self.is_publish && self.key.as_deref().is_some_and(Role::is_preview)
-    }
-}
-
 impl Sessions {
     /// A session that has not begun.
     pub fn prepare(&self, about: About) -> Arc<Session> {
         Arc::new(Session {
             sessions: self.clone(),
             measured: about.is_publish.then(Box::default),
-            is_uncounted: AtomicBool::new(about.is_preview()),
+            is_uncounted: AtomicBool::new(about.is_preview),
             about,
             began: OnceLock::new(),
             link: OnceLock::new(),

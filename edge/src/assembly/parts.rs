@@ -19,7 +19,7 @@ use tracing::warn;
 
 use super::BuildError;
 use super::sockets::Udp;
-use crate::admin::decisions::Decisions;
+use crate::admin::settings::Follower;
 use crate::admin::status::{Reported, Status};
 use edge_access::Gate;
 use edge_cluster::apps::{self, Apps};
@@ -263,8 +263,8 @@ impl Parts {
         let (addresses, check) = name_check::once_free(link.clone(), addresses, condition);
         tasks.spawn(node::task::boxed(check));
 
-        let decisions = Decisions::new(link.clone(), gate.clone(), status.clone(), requests);
-        tasks.spawn(node::task::boxed(decisions.run(addresses.clone())));
+        let settings = Follower::new(link.clone(), gate.clone(), status.clone(), requests);
+        tasks.spawn(node::task::boxed(settings.run(addresses.clone())));
 
         let others = sessions.as_ref().map(edge_http::Sessions::serve_others);
         tasks.spawn(node::task::boxed(tunnels.run(

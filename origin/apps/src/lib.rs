@@ -50,6 +50,8 @@ use fabric::v1::{self, AppState, AppsReport, InstanceState};
 use model::{AppInstance, AppName, InstanceName, VhostName};
 use node::budget::Budget;
 use parking_lot::{Mutex, MutexGuard};
+use settings::deployment;
+use settings::upload::Upload;
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 use tokio::sync::watch;
 use tonic::Status;
@@ -57,7 +59,6 @@ use tracing::{info, warn};
 
 pub use self::check::{StoredObject, check_application, stored_objects};
 use self::clearing::Clearing;
-use self::deployments::Deployer;
 pub use self::edges::{ClientRef, EdgeLink};
 use self::homes::{Home, Homes};
 use self::idle::IdleList;
@@ -72,7 +73,7 @@ use self::pipes::Pipes;
 use self::room::SharedRoom;
 use self::startup::Startup;
 use origin_config as config;
-use origin_raft::{Leadership, MemberState, RaftHandle, Update};
+use origin_raft::{Leadership, MemberState, RaftHandle};
 
 /// The applications of this origin. Clones are the same.
 #[derive(Clone)]
@@ -115,7 +116,7 @@ impl WeakApps {
 /// Follows what is deployed.
 async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
     let mut startup = Some(Startup::default());
-    let Some(mut updates) = apps.upgrade().map(|apps| apps.0.raft.updates()) else {
+    let Some(mut changes) = apps.upgrade().map(|apps| apps.0.raft.settings_changes()) else {
         return;
     };
     while let Some(apps) = apps.upgrade() {
@@ -127,7 +128,7 @@ async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
             is_blank = status.is_some_and(|status| status.blank);
         }
         // The state is read after the status, so it is at least as new. An origin without data has none.
-        let has_looked = apps.look().await.is_ok();
+        let has_looked = apps.look();
         if is_complete && (has_looked || is_blank) {
             startup = None;
             info!("the list of applications is complete");
@@ -137,12 +138,27 @@ async fn follow(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
         let set = |known: &mut bool| std::mem::replace(known, is_cut_off) != is_cut_off;
         apps.0.is_cut_off.send_if_modified(set);
         drop(apps);
-        let deployed = async { while let Update::Row(_) = updates.next().await {} };
         tokio::select! {
             () = tokio::time::sleep(AT_FIRST), if !has_looked || startup.is_some() => {}
-            () = deployed => {}
+            () = changes.next() => {}
             changed = lead.changed() => if changed.is_err() { return },
         }
+    }
+}
+
+/// The pause before the objects of earlier deployments are cleared again.
+const CLEAR_AGAIN: Duration = Duration::from_secs(5);
+
+/// The leader frees the memory of the deployments that the migration has copied.
+async fn clear_old_deployments(apps: WeakApps, mut lead: watch::Receiver<Leadership>) {
+    while lead.wait_for(|it| it.here).await.is_ok() {
+        let Some(apps) = apps.upgrade() else { return };
+        let Inner { raft, objects, .. } = &*apps.0;
+        if raft.is_migrated() && deployments::clear_old(raft, objects).await.is_ok() {
+            return;
+        }
+        drop(apps);
+        tokio::time::sleep(CLEAR_AGAIN).await;
     }
 }
 
@@ -207,6 +223,8 @@ impl Apps {
             is_cut_off: watch::Sender::default(),
             is_known: watch::Sender::default(),
         }));
+        let weak = WeakApps(Arc::downgrade(&apps.0));
+        node::task::spawn(clear_old_deployments(weak, lead.clone()));
         node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0)), lead));
         node::task::spawn(load_on_startup(WeakApps(Arc::downgrade(&apps.0))));
         node::task::spawn(instance::watch(WeakApps(Arc::downgrade(&apps.0)), begun));
@@ -237,23 +255,37 @@ impl Apps {
                 .map_err(|error| Status::internal(error.to_string()))?;
             checked.map_err(|failure| Status::failed_precondition(failure.to_string()))?;
         }
-        let state = self.0.raft.state().await?;
-        let deployer = Deployer::new(&self.0.objects);
-        let version = match files.is_empty() {
-            true => deployer.go_back(state.ledger(), app).await?,
-            false => deployer.deploy(state.ledger(), app, files).await?,
+        let raft = &self.0.raft;
+        raft.until_migrated().await?;
+        let number = match files.is_empty() {
+            true => raft.transact(|it| deployment::roll_back(it, app)).await?,
+            false => {
+                deployment::check_room(&raft.tables(), app, files.len())
+                    .map_err(origin_raft::settings::refused)?;
+                let now = origin_raft::unix_seconds();
+                let upload = Upload::new(files.len(), now, node::random::nonzero() >> 32);
+                raft.store_chunks(&upload, &files.to_owned().into()).await?;
+                Some(
+                    raft.transact(|it| deployment::deploy(it, app, &upload))
+                        .await?,
+                )
+            }
         };
+        let version = number.map(|it| it.to_string()).unwrap_or_default();
         info!(%app, version, "an application was deployed");
-        self.look().await?;
+        self.look();
         Ok(version)
     }
 
-    /// Takes over what is deployed.
-    async fn look(&self) -> Result<(), Status> {
-        let state = self.0.raft.state().await?;
-        let library = self.library();
-        library.deploy(|known| deployments::read(state.ledger(), known));
-        Ok(())
+    /// Takes over what is deployed. Returns false if this origin has not read its log yet.
+    fn look(&self) -> bool {
+        let tables = self.0.raft.settings();
+        let is_read = self.0.raft.running().is_ok() && settings::position(&tables).is_some();
+        if is_read {
+            self.library()
+                .deploy(|known| deployments::read(&tables, known));
+        }
+        is_read
     }
 
     pub fn library(&self) -> &Library {

@@ -19,7 +19,7 @@ use tokio::sync::watch;
 use tonic::Status;
 
 use origin_raft::RaftHandle;
-use origin_recorder::{Elsewhere, Order};
+use origin_recorder::Elsewhere;
 
 /// How long origins may take.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -181,7 +181,7 @@ impl Recordings {
         };
         // The command before may come from a clock that is ahead.
         let _ = self.raft.barrier().await;
-        let before = self.raft.tables().get::<Order>(&key.to_string()).row;
+        let before = settings::record::of(&self.raft.tables(), &key);
         let (record, was_ordered) = (!mode.is_empty(), before.as_ref().is_some_and(|it| it.is_on));
         // A script that starts again after a takeover repeats its order, and must not lose what it has recorded.
         if mode == "record" && !was_ordered {
@@ -191,7 +191,7 @@ impl Recordings {
                 self.delete(&key).await;
             }
         }
-        let at_ms = node::clock::now_ms().max(before.map_or(0, |it| it.at_ms.saturating_add(1)));
+        let at_ms = settings::record::Command::after(before, record, node::clock::now_ms()).at_ms;
         let orders = RecordingOrders {
             orders: vec![RecordingOrder {
                 key: Some((&key).into()),

@@ -11,18 +11,11 @@ use serde::{Deserialize, Serialize};
 /// for as long as their backlogs can: 16 MiB each, within the budget of all backlogs.
 pub const RECORDINGS_UNWRITTEN: u64 = 64 << 20;
 
-/// The virtual host of the objects in which origins keep applications. No client can reach it.
-pub const APPS_VHOST: &str = "selvage.apps";
-
 /// Streams whose pieces in the object store are remembered. For 48 hours they take 3 MB.
 pub const STREAMS_LISTED: usize = 256;
 
 /// Their segments together: 150 MB, or five recordings of 30 days.
 pub const PIECES_LISTED: usize = 2_200_000;
-
-/// Streams about which operators have said whether they are recorded. Each takes up to 600 bytes in the answer to an edge.
-/// Beyond, the oldest commands are forgotten.
-pub const ORDERS_MAX: usize = 1_000;
 
 /// Stored segments that wait to be noted in the catalog. Further ones are found by the repair.
 pub const NOTES_MAX: usize = 10_000;

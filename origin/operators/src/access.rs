@@ -56,7 +56,7 @@ impl Running {
 
     pub(super) async fn bans(&self) -> Bans {
         self.catch_up().await;
-        api::state::bans(&self.raft.access().borrow(), node::clock::now_ms() / 1_000)
+        api::state::bans(&self.raft.settings(), node::clock::now_ms() / 1_000)
     }
 
     /// A ban without a duration replaces the one before, and disconnects nobody.
@@ -107,7 +107,7 @@ impl Running {
 
     pub(super) async fn keys(&self) -> Keys {
         self.catch_up().await;
-        self.access.list()
+        api::keys::list(&self.raft.settings())
     }
 
     /// Returns the new secret, unless the change is a revocation.

@@ -5,15 +5,13 @@ mod snapshots;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::time::Duration;
 
 use api::response::{self, Base64, Snapshot, StoredStreams};
-use api::{ApiReply, Backup, Content, Error, Page, Route as _, routes};
+use api::{ApiCall, ApiReply, Backup, Error, Page, Route as _, routes};
 use fabric::GRPC_MESSAGE_MAX;
-use fabric::v1::operate_client::OperateClient;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
-use fabric::v1::{ApiCall, RecordingNames, RecordingNamesQuery, RecordingQuery};
+use fabric::v1::{RecordingNames, RecordingNamesQuery, RecordingQuery};
 use futures_util::TryStreamExt as _;
 use model::{StreamKey, VhostName};
 use node::admin::VERSION;
@@ -21,13 +19,10 @@ use node::task::boxed;
 use tracing::info;
 
 use self::snapshots::Snapshots;
-use super::running::Running;
+use super::running::{ORIGIN_TIMEOUT, Running};
 
 /// Bytes of the state or of a file in one response.
 const PART_BYTES: usize = 4 << 20;
-
-/// How long another origin may take for a part, or for the names of its recordings. An edge waits for 20 s.
-const ORIGIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// What an origin has for backups.
 pub struct Backups {
@@ -60,11 +55,7 @@ impl Part {
 }
 
 impl Running {
-    pub(super) async fn backup(
-        &self,
-        request: Backup,
-        call: api::ApiCall,
-    ) -> Result<ApiReply, Error> {
+    pub(super) async fn backup(&self, request: Backup, call: ApiCall) -> Result<ApiReply, Error> {
         if let Some(origin) = request.origin().filter(|it| *it != self.raft.name()) {
             return self.ask_origin(origin, call.target).await;
         }
@@ -151,22 +142,11 @@ impl Running {
         let found = others.find(|it| it.name() == origin);
         let found = found.ok_or_else(|| Error::NotFound("there is no such origin".into()))?;
         let call = ApiCall {
+            may_export: true,
             method: "GET".to_owned(),
             target,
-            may_export: true,
             ..ApiCall::default()
         };
-        let asked = async {
-            let mut client = OperateClient::new(found).max_decoding_message_size(api::MESSAGE_MAX);
-            client.call(call).await.ok()
-        };
-        let reply = tokio::time::timeout(ORIGIN_TIMEOUT, asked).await;
-        let silent = || Error::Unavailable(format!("{origin} does not answer"));
-        let reply = reply.ok().flatten().ok_or_else(silent)?.into_inner();
-        Ok(ApiReply {
-            status: reply.status.try_into().unwrap_or(500),
-            body: reply.body,
-            content: Content::Json,
-        })
+        Self::pass_on(found, call).await
     }
 }

@@ -1,36 +1,42 @@
-//! Channels: reads and writes their rows, keys, recording commands and rules together.
-//!
-//! These are several entries of the Raft log. They are ordered so that a request that fails halfway exposes nothing private, and can be
-//! repeated.
+//! Answers the requests about channels. [`settings::channel`] decides, and each change is one entry of the Raft log.
 
-mod keys;
-mod posters;
+mod deletion;
 
-use access::channel::{ChannelName, Role};
-use api::channels::{
-    self, CHANNELS_MAX, ChannelRequest, Row, View, name_rule, stream_key, unknown,
-};
+use access::issued::hash;
+use api::channels::{self, ChannelRequest, View, page_with, poster};
 use api::live::check_confirmed;
-use api::response::{AddedRule, Channel, Channels, CreatedChannel, Done};
-use api::settings::Changes;
+use api::response::{
+    self, AddedRule, Channels, CreatedChannel, Done, IssuedKey, IssuedLink, Preview,
+};
 use api::{ApiReply, Error, Page};
 use bytes::Bytes;
-use jobs::{Definition, Kind};
-use ledger::access::Access;
-use ledger::tables::Write;
-use model::LogIndex;
+use jobs::Definition;
+use node::clock::now_ms;
 use node::task::boxed;
+use settings::Tables;
+use settings::channel::{self, Changes, Channel, ChannelName};
+use settings::key::SecretHash;
+use settings::link::{Link, PREVIEW_SECONDS};
+use settings::request::{self, Change, Changed, NewSecret};
 use tracing::info;
 
 use super::running::{CHANGE_TIMEOUT, Running, decided};
+use origin_raft::unix_seconds;
+
+/// A change that is committed.
+struct Stored {
+    changed: Changed,
+    /// The edges that do not enforce the change yet, or still run a job of a removed rule.
+    unconfirmed: Vec<String>,
+}
 
 impl Running {
     pub(super) async fn channels(&self, page: Page) -> Result<Channels, Error> {
         self.catch_up().await;
-        let (access, tables, known) = (self.keys_now(), self.raft.tables(), self.known().await);
+        let (tables, known) = (self.raft.settings(), self.known().await);
         self.live(&|live| {
             Ok(channels::list(&tables, &page, |name, row| {
-                self.view(name, row, &access).summary(live, &known)
+                self.view(name, row).summary(live, &known)
             }))
         })
         .await
@@ -43,222 +49,220 @@ impl Running {
         request: ChannelRequest,
         body: Bytes,
     ) -> Result<ApiReply, Error> {
-        match request.is_read() {
-            true => self.catch_up().await,
-            false => decided(CHANGE_TIMEOUT, self.raft.barrier()).await?,
+        if request.is_read() {
+            self.catch_up().await;
+        } else {
+            decided(CHANGE_TIMEOUT, self.raft.barrier()).await?;
+            self.raft.until_migrated().await?;
         }
+        let (name, tables) = (&name, self.raft.settings());
+        let row = || row_of(&tables, name);
         if !matches!(request, ChannelRequest::Create(_)) {
-            self.channel_row(&name)?;
+            row()?;
         }
-        let (name, done) = (&name, |()| ApiReply::ok(Done {}));
-        match request {
-            ChannelRequest::Get => boxed(self.show_channel(name)).await.map(ApiReply::ok),
-            ChannelRequest::Card => {
-                let access = self.keys_now();
-                Ok(ApiReply::ok(
-                    self.view(name, &self.channel_row(name)?, &access).card(),
-                ))
+        let change = match request {
+            ChannelRequest::Get => return boxed(self.show_channel(name)).await.map(ApiReply::ok),
+            ChannelRequest::Card => return Ok(ApiReply::ok(channels::card(&row()?))),
+            ChannelRequest::Poster => {
+                return poster::file(&tables, name, &row()?).map(ApiReply::ok);
             }
-            ChannelRequest::Poster => self.poster(name).map(ApiReply::ok),
-            ChannelRequest::Create(settings) => boxed(self.create_channel(name, settings))
-                .await
-                .map(ApiReply::ok),
-            ChannelRequest::Change(settings) => boxed(self.change_channel(name, settings))
-                .await
-                .map(ApiReply::ok),
+            ChannelRequest::Create(it) => {
+                return boxed(self.create(name, it)).await.map(ApiReply::ok);
+            }
+            ChannelRequest::Change(it) => return boxed(self.set(name, it)).await.map(ApiReply::ok),
             ChannelRequest::Delete { with_recording } => {
-                boxed(self.delete_channel(name, with_recording))
-                    .await
-                    .map(done)
+                boxed(self.delete_channel(name, row()?, with_recording)).await?;
+                return Ok(ApiReply::ok(Done {}));
             }
-            ChannelRequest::NewKey { grace } => boxed(self.new_stream_key(name, grace))
-                .await
-                .map(ApiReply::ok),
-            ChannelRequest::SetPoster => boxed(self.set_poster(name, body)).await.map(ApiReply::ok),
-            ChannelRequest::RemovePoster => boxed(self.replace_poster(name, None)).await.map(done),
+            ChannelRequest::NewKey { grace } => {
+                return boxed(self.replace_key(name, grace)).await.map(ApiReply::ok);
+            }
+            ChannelRequest::SetPoster => {
+                return boxed(self.set_poster(name, body)).await.map(ApiReply::ok);
+            }
             ChannelRequest::NewLink { label, seconds } => {
-                boxed(self.new_link(name, label, seconds))
+                return boxed(self.new_link(name, label, seconds))
                     .await
-                    .map(ApiReply::ok)
+                    .map(ApiReply::ok);
             }
-            ChannelRequest::RevokeLink(id) => boxed(self.revoke_link(name, &id)).await.map(done),
-            ChannelRequest::Preview => boxed(self.new_preview(name)).await.map(ApiReply::ok),
-            ChannelRequest::SetRule(rule) => {
-                let rule = name_rule(name, *rule, &self.jobs.stored())?;
-                if let Some(refusal) = self.ask_to_confirm(&rule) {
-                    return Ok(refusal);
-                }
-                boxed(self.set_rule(name, rule)).await.map(ApiReply::ok)
+            ChannelRequest::Preview => {
+                return boxed(self.new_preview(name)).await.map(ApiReply::ok);
             }
-            ChannelRequest::RemoveDestination(rule) => {
-                let is_meant = |it: &str| it == rule || it == format!("{name}.{rule}");
-                let mut own = self.own_rules(name, Kind::Push);
-                own.retain(|it| is_meant(it));
-                own.truncate(1);
-                boxed(self.remove_some(name, own, "such destination"))
-                    .await
-                    .map(done)
-            }
-            ChannelRequest::RemoveRules(kind) => {
-                let own = self.own_rules(name, kind);
-                boxed(self.remove_some(name, own, "such rule"))
-                    .await
-                    .map(done)
-            }
-        }
+            ChannelRequest::SetRule(rule) => return boxed(self.set_rule(name, rule)).await,
+            ChannelRequest::RemovePoster => Change::SetPoster(None),
+            ChannelRequest::RevokeLink(id) => Change::RevokeLink(id),
+            ChannelRequest::RemoveDestination(rule) => Change::RemoveDestination(rule),
+            ChannelRequest::RemoveRules(kind) => Change::RemoveRules(kind),
+        };
+        check_confirmed(&self.change_channel(name, &change).await?.unconfirmed)?;
+        Ok(ApiReply::ok(Done {}))
     }
 
-    async fn show_channel(&self, name: &ChannelName) -> Result<Channel, Error> {
-        let (access, row, known) = (self.keys_now(), self.channel_row(name)?, self.known().await);
-        let (view, stream) = (self.view(name, &row, &access), name.stream());
+    async fn show_channel(&self, name: &ChannelName) -> Result<response::Channel, Error> {
+        let (tables, known) = (self.raft.settings(), self.known().await);
+        let (row, stream) = (row_of(&tables, name)?, name.stream());
+        let view = self.view(name, &row);
         let mut shown = self
             .live(&|live| {
-                Ok(Channel {
+                Ok(response::Channel {
                     summary: view.summary(live, &known),
                     on_air: live.stream(&stream).ok(),
-                    ..Channel::default()
+                    ..response::Channel::default()
                 })
             })
             .await?;
         let rules = self.jobs.of_channel(name, &known).await;
-        view.add_details(&mut shown, &self.raft.tables(), rules, now());
+        view.add_details(&mut shown, &tables, rules, unix_seconds());
         let configured = self.recordings.recorder().configured_max_age(&stream);
         shown.configured_keep_seconds = configured.as_secs();
         Ok(shown)
     }
 
-    async fn create_channel(
-        &self,
-        name: &ChannelName,
-        settings: Changes,
-    ) -> Result<CreatedChannel, Error> {
+    async fn create(&self, name: &ChannelName, settings: Changes) -> Result<CreatedChannel, Error> {
         self.check_retention(&settings)?;
-        if self.raft.tables().rows::<Row>().count() >= CHANNELS_MAX {
-            return Err(Error::Refused(format!(
-                "there are {CHANNELS_MAX} channels already"
-            )));
+        let (is_private, (key, secret)) = (settings.private == Some(true), draw_secret()?);
+        let change = Change::Create { settings, secret };
+        let stored = self.change_channel(name, &change).await?;
+        // The response has the only copy of the key, so a missing confirmation fails the request only for a private channel.
+        if is_private {
+            check_confirmed(&stored.unconfirmed)?;
         }
-        let row = settings.apply(Row {
-            created: now(),
-            ..Row::default()
-        });
-        let write = Write::new(name.as_str(), LogIndex(0), Some(&row));
-        if !decided(CHANGE_TIMEOUT, self.raft.write(write)).await? {
-            return Err(Error::Refused(format!("there is a channel {name} already")));
-        }
-        info!(%name, "a channel is created");
-        // Edges show no texts before there is a revision.
-        let mut unconfirmed = self.set_private(name, settings.private).await?;
-        unconfirmed.extend(self.new_revision(name).await?);
-        self.set_recording(name, &settings).await?;
-        let key = match stream_key(name, &self.keys_now(), now()) {
-            Some(_) => None,
-            None => Some(self.new_stream_key(name, 0).await?.key),
-        };
-        // The response has the only copy of the key, so a missing confirmation by an edge fails the request only for a private channel.
-        if settings.private == Some(true) {
-            confirmed(unconfirmed)?;
-        }
-        self.catch_up().await;
-        let channel = self.show_channel(name).await?;
-        Ok(CreatedChannel { channel, key })
+        Ok(CreatedChannel {
+            channel: self.show_channel(name).await?,
+            key: stored.changed.key.and(Some(key)),
+        })
     }
 
-    async fn change_channel(
-        &self,
-        name: &ChannelName,
-        settings: Changes,
-    ) -> Result<Channel, Error> {
+    async fn set(&self, name: &ChannelName, settings: Changes) -> Result<response::Channel, Error> {
         self.check_retention(&settings)?;
-        let closes = settings.private.filter(|is_private| *is_private);
-        let mut unconfirmed = self.set_private(name, closes).await?;
-        let change = |row: Option<Row>| row.map(|row| settings.apply(row));
-        decided(CHANGE_TIMEOUT, self.raft.update(name.as_str(), change)).await?;
-        let revision = Role::Revision.key_name(name.as_str());
-        if settings.changes_card() || self.keys_now().key(&revision).is_none() {
-            unconfirmed.extend(self.new_revision(name).await?);
+        let stored = self.change_channel(name, &Change::Set(settings)).await?;
+        if stored.changed.record.is_some_and(|it| it.is_on) {
+            self.check_recordable(&name.stream()).await?;
         }
-        if closes.is_none() {
-            unconfirmed.extend(self.set_private(name, settings.private).await?);
-        }
-        self.set_recording(name, &settings).await?;
-        confirmed(unconfirmed)?;
-        self.catch_up().await;
+        check_confirmed(&stored.unconfirmed)?;
         self.show_channel(name).await
     }
 
-    async fn delete_channel(&self, name: &ChannelName, with_recording: bool) -> Result<(), Error> {
-        let (access, row, stream) = (self.keys_now(), self.channel_row(name)?, name.stream());
-        if self.view(name, &row, &access).is_private() {
-            self.check_nothing_opens(name, with_recording).await?;
-        }
-        if !with_recording {
-            self.check_nothing_expires(name, &row).await?;
-        }
-        let mut unconfirmed = self.revoke_all_keys(name).await?;
-        for rule in self.jobs.own(name) {
-            self.remove_rule(&rule.about.name).await?;
-        }
-        if with_recording {
-            absent_is_done(self.delete_recording(&stream).await)?;
-        }
-        for role in [Role::Revision, Role::Private] {
-            unconfirmed.extend(self.revoke(role.key_name(name.as_str())).await?);
-        }
-        let removed = self.raft.update(name.as_str(), |_: Option<Row>| None);
-        decided(CHANGE_TIMEOUT, removed).await?;
-        info!(%name, "a channel is deleted");
-        self.remove_chunks(row.poster.as_ref()).await;
-        confirmed(unconfirmed)
+    /// The response has the only copy of the key, so it does not fail for an edge that has not confirmed. The same holds for links.
+    async fn replace_key(&self, name: &ChannelName, grace: u64) -> Result<IssuedKey, Error> {
+        let (key, secret) = draw_secret()?;
+        let change = Change::NewKey { secret, grace };
+        let stored = self.change_channel(name, &change).await?;
+        let name = stored.changed.key.unwrap_or_default();
+        Ok(IssuedKey { name, key })
     }
 
-    /// Without its channel, a stream and its recording are as open as the access rules make them.
-    async fn check_nothing_opens(
+    async fn new_link(
         &self,
         name: &ChannelName,
-        with_recording: bool,
-    ) -> Result<(), Error> {
-        let (streams, path) = (self.raft.streams(usize::MAX).await?, name.path());
-        if streams.iter().any(|(key, _)| key.is_called(&path)) {
-            return Err(Error::Refused(format!(
-                "{name} is private and on air: end the broadcast first, also its fallback (`selvage kick {path}`), or make the channel public"
-            )));
-        }
-        if !with_recording && absent_is_done(self.recording(&name.stream()).await)?.is_some() {
-            return Err(Error::Refused(format!(
-                "{name} is private and has a recording, which everybody could play afterwards: \
-                 delete the recording with the channel, or make the channel public first"
-            )));
-        }
-        for rendition in self.jobs.published_renditions(name).await {
-            let path = rendition.path();
-            if streams.iter().any(|(key, _)| key.is_called(&path))
-                || absent_is_done(self.recording(&rendition).await)?.is_some()
-            {
-                return Err(Error::Refused(format!(
-                    "{name} is private, and everybody could play its rendition {path} afterwards: \
-                     end that publish and delete its recording, or make the channel public first"
-                )));
-            }
-        }
-        Ok(())
+        label: String,
+        seconds: Option<u64>,
+    ) -> Result<IssuedLink, Error> {
+        let created = unix_seconds();
+        let link = Link {
+            label,
+            created,
+            until: seconds.map(|it| created + it),
+            ..Link::default()
+        };
+        let (id, key) = self.add_link(name, link.clone()).await?;
+        Ok(IssuedLink {
+            link: channels::show_link(id, link, created),
+            page: page_with(name, &key),
+            key,
+        })
     }
 
-    /// Without its channel, a recording is kept only for `record.max_age`.
-    async fn check_nothing_expires(&self, name: &ChannelName, row: &Row) -> Result<(), Error> {
-        let stream = name.stream();
-        let configured = self.recordings.recorder().configured_max_age(&stream);
-        let is_longer = |kept: u64| kept == 0 || kept > configured.as_secs();
-        if !configured.is_zero()
-            && row.keep_seconds.is_some_and(is_longer)
-            && absent_is_done(self.recording(&stream).await)?.is_some()
-        {
-            return Err(Error::Refused(format!(
-                "{name} keeps its recording for longer than record.max_age, which would remove the older part afterwards: \
-                 set the channel's time for recordings to the default first, or delete the recording with the channel"
-            )));
+    async fn new_preview(&self, name: &ChannelName) -> Result<Preview, Error> {
+        let created = unix_seconds();
+        let until = created + PREVIEW_SECONDS;
+        let link = Link {
+            created,
+            until: Some(until),
+            is_preview: true,
+            ..Link::default()
+        };
+        let (_, key) = self.add_link(name, link).await?;
+        let page = page_with(name, &key);
+        Ok(Preview { key, page, until })
+    }
+
+    /// Gives a link its secret, and stores it. Returns its ID and the secret.
+    async fn add_link(&self, name: &ChannelName, link: Link) -> Result<(String, String), Error> {
+        let (key, NewSecret { hash, id }) = draw_secret()?;
+        let change = Change::AddLink {
+            id: id.clone(),
+            link: Link { hash, ..link },
+        };
+        self.change_channel(name, &change).await?;
+        Ok((id, key))
+    }
+
+    async fn set_poster(&self, name: &ChannelName, file: Bytes) -> Result<response::Poster, Error> {
+        let poster = poster::inspect(&file, unix_seconds(), node::random::nonzero() >> 32)?;
+        request::check_poster_room(&self.raft.tables(), name, &poster)?;
+        decided(
+            CHANGE_TIMEOUT,
+            self.raft.store_chunks(&poster.upload(), &file),
+        )
+        .await?;
+        let shown = poster::show(&poster);
+        let change = Change::SetPoster(Some(poster));
+        check_confirmed(&self.change_channel(name, &change).await?.unconfirmed)?;
+        Ok(shown)
+    }
+
+    async fn set_rule(
+        &self,
+        name: &ChannelName,
+        definition: Box<Definition>,
+    ) -> Result<ApiReply, Error> {
+        let platform = channels::platform_of(&definition);
+        let rule =
+            settings::rule::name_for(&self.raft.tables(), name, (*definition).clone(), platform)?;
+        if let Some(refusal) = self.ask_to_confirm(&rule.definition) {
+            return Ok(refusal);
         }
-        Ok(())
+        self.jobs.check(&rule)?;
+        let change = Change::SetRule {
+            definition,
+            platform,
+        };
+        let stored = self.change_channel(name, &change).await?;
+        check_confirmed(&stored.unconfirmed)?;
+        let name = stored.changed.added_rule.unwrap_or_default();
+        Ok(ApiReply::ok(AddedRule { name }))
+    }
+
+    async fn change_channel(&self, name: &ChannelName, change: &Change) -> Result<Stored, Error> {
+        let now_ms = now_ms();
+        let transaction = (self.raft).transact(|it| request::change(it, name, change, now_ms));
+        let changed = decided(CHANGE_TIMEOUT, boxed(transaction)).await?;
+        Ok(boxed(self.await_effects(name, change, changed)).await)
+    }
+
+    /// Waits until origins and edges act on a committed change.
+    async fn await_effects(&self, name: &ChannelName, change: &Change, changed: Changed) -> Stored {
+        log(name, change, &changed);
+        if let Some(command) = changed.record {
+            self.announce_record(&name.stream(), command).await;
+        }
+        let mut unconfirmed = match changed.concerns_edges {
+            true => self.access.until_enforced().await,
+            false => Vec::new(),
+        };
+        let ends = changed
+            .removed_rules
+            .iter()
+            .map(|it| self.jobs.until_ended(it));
+        let running = futures_util::future::join_all(ends).await;
+        unconfirmed.extend(running.concat());
+        unconfirmed.sort();
+        unconfirmed.dedup();
+        Stored {
+            changed,
+            unconfirmed,
+        }
     }
 
     fn check_retention(&self, settings: &Changes) -> Result<(), Error> {
@@ -271,79 +275,56 @@ impl Running {
         }
     }
 
-    async fn set_recording(&self, name: &ChannelName, settings: &Changes) -> Result<(), Error> {
-        match settings.record {
-            Some(record) => self.record(&name.stream(), record).await.map(drop),
-            None => Ok(()),
-        }
-    }
-
-    /// A channel has one camera, one ladder and one fallback, so such a rule replaces the others of its kind.
-    async fn set_rule(&self, name: &ChannelName, rule: Definition) -> Result<AddedRule, Error> {
-        let kind = rule.kind;
-        let added = decided(CHANGE_TIMEOUT, self.jobs.add(rule)).await?;
-        for other in self.own_rules(name, kind) {
-            if kind != Kind::Push && other != added {
-                self.remove_rule(&other).await?;
-            }
-        }
-        Ok(AddedRule { name: added })
-    }
-
-    async fn remove_some(
-        &self,
-        name: &ChannelName,
-        rules: Vec<String>,
-        what: &str,
-    ) -> Result<(), Error> {
-        if rules.is_empty() {
-            return Err(Error::NotFound(format!("{name} has no {what} of its own")));
-        }
-        for rule in rules {
-            self.remove_rule(&rule).await?;
-        }
-        Ok(())
-    }
-
-    fn own_rules(&self, name: &ChannelName, kind: Kind) -> Vec<String> {
-        let own = self.jobs.own(name).into_iter().map(|it| it.about);
-        own.filter(|it| it.kind == kind).map(|it| it.name).collect()
-    }
-
-    fn view<'a>(&self, name: &'a ChannelName, row: &'a Row, access: &'a Access) -> View<'a> {
-        View {
-            name,
-            row,
-            access,
-            record: self.recordings.recorder().is_listed(&name.stream()),
-        }
-    }
-
-    fn channel_row(&self, name: &ChannelName) -> Result<Row, Error> {
-        let row = self.raft.tables().get::<Row>(name.as_str()).row;
-        row.ok_or_else(|| unknown(name.as_str()))
-    }
-
-    fn keys_now(&self) -> Access {
-        self.raft.access().borrow().clone()
+    fn view<'a>(&self, name: &'a ChannelName, row: &'a Channel) -> View<'a> {
+        let record = self.recordings.recorder().is_listed(&name.stream());
+        View { name, row, record }
     }
 }
 
-/// Seconds since 1970.
-fn now() -> u64 {
-    node::clock::now_ms() / 1_000
+fn row_of(tables: &Tables, name: &ChannelName) -> Result<Channel, Error> {
+    let row = tables.get(name.as_str()).row;
+    row.ok_or_else(|| channel::unknown(name.as_str()).into())
 }
 
-/// Like [`check_confirmed`], for the edges of several changes.
-fn confirmed(mut unconfirmed: Vec<String>) -> Result<(), Error> {
-    unconfirmed.sort();
-    unconfirmed.dedup();
-    check_confirmed(&unconfirmed)
+/// A secret, and what the Raft log gets of it.
+fn draw_secret() -> Result<(String, NewSecret), Error> {
+    let secret = node::admin::new_key().map_err(Error::Unavailable)?;
+    let stored = NewSecret {
+        hash: SecretHash(hash(&secret)),
+        id: format!("{:08x}", node::random::nonzero() >> 32),
+    };
+    Ok((secret, stored))
 }
 
-fn absent_is_done<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
-    match result {
-        Err(Error::NotFound(_)) => Ok(None),
-        result => result.map(Some),
+fn log(name: &ChannelName, change: &Change, changed: &Changed) {
+    match change {
+        Change::Create { settings, .. } => {
+            info!(%name, private = settings.private, "a channel is created");
+        }
+        Change::Set(Changes {
+            private: Some(private),
+            ..
+        }) => info!(%name, private, "the privacy of a channel is set"),
+        Change::Delete { .. } => info!(%name, "a channel is deleted"),
+        Change::NewKey { grace, .. } => info!(%name, grace, "a channel has a new stream key"),
+        Change::AddLink { id, link } if !link.is_preview => {
+            info!(%name, link = id, until = link.until, "a share link is issued");
+        }
+        Change::RevokeLink(id) => info!(%name, link = id, "a share link is revoked"),
+        Change::SetRule { definition, .. } => {
+            let rule = jobs::Rule::new(Definition {
+                name: changed.added_rule.clone().unwrap_or_default(),
+                ..(**definition).clone()
+            });
+            rule.iter().for_each(origin_service::jobs::log_added);
+        }
+        Change::Set(_)
+        | Change::SetPoster(_)
+        | Change::AddLink { .. }
+        | Change::RemoveDestination(_)
+        | Change::RemoveRules(_) => {}
+    }
+    for name in &changed.removed_rules {
+        info!(name, "a rule for jobs is removed");
     }
 }

@@ -9,6 +9,7 @@ mod apps;
 mod audience;
 mod backup;
 mod channels;
+mod compat;
 mod recordings;
 mod requests;
 mod running;
@@ -99,6 +100,9 @@ impl Operators {
         }
         let request = Request::parse(&call)?;
         request.check_export(call.may_export)?;
+        if let Some(reply) = running.ask_old_origin(&request, &call).await? {
+            return Ok(reply);
+        }
         if request != (Request::Overview { names: true }) {
             return running.answer(request, call).await;
         }

@@ -10,14 +10,12 @@ use api::sessions::Reports;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
-use fabric::v1::{
-    RecordingList, RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery,
-    RecordingSummary,
-};
+use fabric::v1::{RecordingList, RecordingNamesQuery, RecordingQuery, RecordingSummary};
 use futures_util::TryStreamExt as _;
 use model::StreamKey;
 use node::task::boxed;
 use problems::Code;
+use settings::record::{self, Command};
 use tonic::Request;
 
 use super::running::{CHANGE_TIMEOUT, Running, decided};
@@ -114,41 +112,42 @@ impl Running {
                 "a command names one stream; for a pattern, use record.streams".to_owned(),
             ));
         }
-        let wire = Some(key.into());
-        // The newest command counts, and the one before may come from a clock that is ahead.
-        let known = self
-            .recordings
-            .order(Request::new(RecordingOrders::default()));
-        let known = decided(CHANGE_TIMEOUT, known).await?.into_inner().orders;
-        let before = known.iter().find(|it| it.key == wire);
-        let at_ms = node::clock::now_ms().max(before.map_or(0, |it| it.at_ms + 1));
-        let orders = RecordingOrders {
-            orders: vec![RecordingOrder {
-                key: wire,
-                record,
-                at_ms,
-            }],
-        };
-        decided(
-            CHANGE_TIMEOUT,
-            self.recordings.order(Request::new(orders.clone())),
-        )
-        .await?;
-        // They would learn it from the log a moment later, but the answer must show what they do.
-        self.others(LIST_TIMEOUT, |origin| {
-            let orders = orders.clone();
-            boxed(async move { RecordingsClient::new(origin).order(orders).await })
-        })
-        .await;
-        if let Some(why) = self.why_unrecordable(key).await.filter(|_| record) {
-            return Err(Error::Refused(format!(
-                "the command is stored, but nothing is recorded yet. {why}"
-            )));
+        let now_ms = node::clock::now_ms();
+        let store = self.raft.transact(|draft| {
+            let command = Command::after(record::of(draft.peek(), key), record, now_ms);
+            record::merge(draft, key, command);
+            Ok(command)
+        });
+        let command = decided(CHANGE_TIMEOUT, store).await?;
+        self.announce_record(key, command).await;
+        if record {
+            self.check_recordable(key).await?;
         }
         let (lists, _) = self.lists(key, u64::MAX).await?;
         Ok(RecordingState {
             live: lists.iter().any(|list| list.published),
             recording: lists.iter().any(|list| list.recording),
+        })
+    }
+
+    /// Returns when the origins follow a stored command. They would learn it from the Raft log a moment later, but the response must
+    /// show what they do.
+    pub(super) async fn announce_record(&self, key: &StreamKey, command: Command) {
+        let orders = origin_recorder::to_wire(&[(key.clone(), command)]);
+        let others = self.others(LIST_TIMEOUT, |origin| {
+            let orders = orders.clone();
+            boxed(async move { RecordingsClient::new(origin).order(orders).await })
+        });
+        let own = self.recordings.order(Request::new(orders.clone()));
+        let _ = tokio::join!(tokio::time::timeout(LIST_TIMEOUT, own), others);
+    }
+
+    /// Fails if a problem keeps the live stream from being recorded.
+    pub(super) async fn check_recordable(&self, key: &StreamKey) -> Result<(), Error> {
+        self.why_unrecordable(key).await.map_or(Ok(()), |why| {
+            Err(Error::Refused(format!(
+                "the command is stored, but nothing is recorded yet. {why}"
+            )))
         })
     }
 

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use api::Error;
 use api::problems::Known;
+use api::{ApiCall, ApiReply, Content, Error};
+use fabric::v1::operate_client::OperateClient;
 use node::origins::{Call, Origin, ask_all};
 use node::problems::Problems;
 use tokio::sync::watch;
@@ -18,6 +19,9 @@ pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
 
 /// The same for a change.
 pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long another origin may take for a whole request of the API. An edge waits for 20 s.
+pub(super) const ORIGIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 pub struct Running {
     pub raft: RaftHandle,
@@ -37,6 +41,25 @@ impl Running {
         self.reports.until_caught_up().await;
         self.jobs.refresh().await;
         self.reports.view_now().await.into()
+    }
+
+    /// Lets another origin answer a request whose response is JSON.
+    pub(super) async fn pass_on(origin: Origin, call: ApiCall) -> Result<ApiReply, Error> {
+        let silent = Error::Unavailable(format!("{} does not answer", origin.name()));
+        let mut client = OperateClient::new(origin).max_decoding_message_size(api::MESSAGE_MAX);
+        let asked = client.call(fabric::v1::ApiCall {
+            method: call.method,
+            target: call.target,
+            body: call.body,
+            may_export: call.may_export,
+        });
+        let reply = tokio::time::timeout(ORIGIN_TIMEOUT, asked).await;
+        let reply = reply.ok().and_then(Result::ok).ok_or(silent)?.into_inner();
+        Ok(ApiReply {
+            status: reply.status.try_into().unwrap_or(500),
+            body: reply.body,
+            content: Content::Json,
+        })
     }
 
     /// Asks all other origins at the same time.

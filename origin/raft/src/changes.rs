@@ -6,7 +6,6 @@ use std::num::NonZeroU64;
 
 use consensus::{Membership, Role};
 use fabric::v1;
-use ledger::{Command, access};
 use member::{Member, about};
 use model::NodeId;
 use tokio::sync::oneshot;
@@ -27,8 +26,6 @@ enum Goal {
     In(NodeId),
     /// These members are removed; the second part is the answer.
     Out(BTreeSet<NodeId>, Vec<v1::Removed>),
-    /// The entry with this number is applied.
-    Applied(u64),
 }
 
 /// The changes that this origin has proposed as the leader.
@@ -36,8 +33,6 @@ pub(super) struct Changes {
     node: NodeId,
     cluster: u64,
     pending: Vec<Pending>,
-    /// The number of the next entry. It begins with the time, so that it does not find one from before a restart.
-    next: u64,
 }
 
 impl Changes {
@@ -46,7 +41,6 @@ impl Changes {
             node,
             cluster,
             pending: Vec::new(),
-            next: unix_seconds() << 20,
         }
     }
 
@@ -77,7 +71,6 @@ impl Changes {
         let reached = |goal: &Goal| match goal {
             Goal::In(id) => membership.has(*id),
             Goal::Out(ids, _) => !ids.iter().any(|id| membership.has(*id)),
-            Goal::Applied(_) => false,
         };
         for Pending { goal, answer } in self.pending.extract_if(.., |one| reached(&one.goal)) {
             let changed = match goal {
@@ -87,18 +80,8 @@ impl Changes {
                     node: id.0.get(),
                 }),
                 Goal::Out(_, removed) => Changed::Removed(v1::RemoveReply { removed }),
-                Goal::Applied(_) => continue,
             };
             let _ = answer.send(Ok(changed));
-        }
-    }
-
-    /// An operator's entry was applied: answers the change that it belongs to.
-    pub(super) fn applied(&mut self, effect: &access::Effect) {
-        let access::Effect::Changed { number, outcome } = *effect;
-        let is_it = |one: &mut Pending| matches!(one.goal, Goal::Applied(it) if it == number);
-        for Pending { answer, .. } in self.pending.extract_if(.., is_it) {
-            let _ = answer.send(Ok(Changed::Access(outcome)));
         }
     }
 
@@ -110,7 +93,7 @@ impl Changes {
         }
     }
 
-    fn propose(&mut self, member: &mut Member, change: Change) -> Result<Option<Goal>, Refused> {
+    fn propose(&self, member: &mut Member, change: Change) -> Result<Option<Goal>, Refused> {
         match change {
             Change::Transfer(to) => {
                 member.transfer_leadership(to)?;
@@ -118,16 +101,6 @@ impl Changes {
             }
             Change::Remove(request) => self.remove(member, &request).map(Some),
             Change::Add(request) => self.add(member, &request).map(Some),
-            Change::Access(change) => {
-                self.next += 1;
-                let number = self.next;
-                member.handle_command(&Command::Access(access::Entry {
-                    number,
-                    now: unix_seconds(),
-                    change,
-                }))?;
-                Ok(Some(Goal::Applied(number)))
-            }
         }
     }
 

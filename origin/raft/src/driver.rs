@@ -112,7 +112,6 @@ impl Driver {
         let ledger = self.member.ledger();
         self.hub
             .ledger_restored(ledger.applied(), ledger.streams(), now());
-        self.raft.set_access(self.member.ledger().access());
         self.questions.restored(self.member.ledger(), &self.raft);
         self.handle_membership(self.membership.clone());
         self.handle_outputs();
@@ -441,10 +440,6 @@ impl Driver {
                         if let Effect::Claim(claim::Effect::Stream { key, state }) = effect {
                             self.hub.ledger_changed(key, state, now);
                         }
-                        if let Effect::Access(effect) = effect {
-                            self.raft.set_access(self.member.ledger().access());
-                            self.changes.applied(effect);
-                        }
                         self.questions
                             .applied(effect, self.member.ledger(), &self.raft);
                     }
@@ -454,7 +449,6 @@ impl Driver {
                     tracing::info!(%index, "replaced the state by a snapshot of the leader");
                     self.hub
                         .ledger_restored(index, self.member.ledger().streams(), now);
-                    self.raft.set_access(self.member.ledger().access());
                     self.questions.restored(self.member.ledger(), &self.raft);
                 }
                 Output::RoomsWanted => self.raft.rooms_wanted().notify_one(),

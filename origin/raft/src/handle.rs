@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use fabric::v1;
 use ledger::Ledger;
-use ledger::access::{self, Access};
 use ledger::effect::StreamState;
 use ledger::tables::Tables;
 use ledger::watchers::AttachId;
@@ -20,6 +19,7 @@ use super::expulsion::REMOVED;
 use super::peers::AddressBook;
 use super::queue::Queue;
 use super::rivals::Rivals;
+use super::settings::Unmigrated;
 use super::storage::DiskFault;
 use super::tables::{Answer, Question, Update};
 
@@ -88,8 +88,6 @@ pub enum Change {
     Add(v1::AddRequest),
     Remove(v1::RemoveRequest),
     Transfer(Option<NodeId>),
-    /// An operator changes keys or bans.
-    Access(access::Change),
 }
 
 /// The result of a change.
@@ -99,8 +97,6 @@ pub enum Changed {
     Removed(v1::RemoveReply),
     /// Another member was asked to lead.
     Asked,
-    /// An operator's change was applied.
-    Access(access::Outcome),
 }
 
 /// Why a change is refused.
@@ -172,7 +168,10 @@ struct Inner {
     stage: watch::Sender<Stage>,
     problem: watch::Sender<String>,
     disk_fault: watch::Sender<Option<DiskFault>>,
-    access: watch::Sender<Access>,
+    /// Changes with the settings, also while the value stays `None`.
+    unmigrated: watch::Sender<Option<Arc<Unmigrated>>>,
+    /// Held by a transaction that has had a conflict.
+    conflicting: Mutex<()>,
     tables: watch::Sender<Arc<Tables>>,
     updates: broadcast::Sender<Update>,
     attachments: AtomicU64,
@@ -199,7 +198,8 @@ impl RaftHandle {
             stage: watch::Sender::new(Stage::Starting),
             problem: watch::Sender::new(String::new()),
             disk_fault: watch::Sender::default(),
-            access: watch::Sender::default(),
+            unmigrated: watch::Sender::default(),
+            conflicting: Mutex::new(()),
             tables: watch::Sender::default(),
             updates: broadcast::Sender::new(UPDATES_KEPT),
             attachments: AtomicU64::new(1),
@@ -320,14 +320,12 @@ impl RaftHandle {
         fault.filter(DiskFault::is_outage)
     }
 
-    /// The keys and bans of operators, as this origin has them.
-    pub fn access(&self) -> watch::Receiver<Access> {
-        self.0.access.subscribe()
+    pub(super) fn unmigrated(&self) -> &watch::Sender<Option<Arc<Unmigrated>>> {
+        &self.0.unmigrated
     }
 
-    /// Sets what [`access`](Self::access) returns.
-    pub(crate) fn set_access(&self, access: &Access) {
-        self.0.access.send_replace(access.clone());
+    pub(super) fn conflicting(&self) -> &Mutex<()> {
+        &self.0.conflicting
     }
 
     /// The replicated tables, as this origin has them.

@@ -33,6 +33,7 @@ mod removal;
 mod report;
 pub mod restore;
 mod rivals;
+pub mod settings;
 mod storage;
 mod tables;
 mod traces;

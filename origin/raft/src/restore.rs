@@ -1,35 +1,14 @@
 //! Logs that continue a backup, or a copy of a data folder.
 
-use bytes::{Buf as _, Bytes};
 use consensus::{Entry, EntryKind, HardState};
 use ledger::Command;
-use ledger::tables::{self, Schema, Tables, Write};
+use ledger::tables::{self, Write};
 use member::{Restored, State};
 use model::LogIndex;
+use settings::rule::RestoredAt;
 
 use super::record;
 use crate::log::{self, COPIED, Log, RESTORE};
-
-/// The entry at which a log was restored. Rows with a lower version are from the backup.
-struct RestoredAt(LogIndex);
-
-impl Schema for RestoredAt {
-    const TABLE: &'static str = "restores";
-
-    fn encode(&self) -> Bytes {
-        self.0.0.to_be_bytes().to_vec().into()
-    }
-
-    fn decode(mut bytes: &[u8]) -> Option<Self> {
-        Some(Self(LogIndex(bytes.try_get_u64().ok()?)))
-    }
-}
-
-/// The entry of the last restore; 0 if there was none.
-pub fn restored_at(tables: &Tables) -> LogIndex {
-    let all = tables.rows::<RestoredAt>().map(|(_, row)| row.0);
-    all.max().unwrap_or_default()
-}
 
 /// Writes the state of a backup into an empty log.
 pub fn write_state(log: &mut Log, state: State) -> Result<(), log::Error> {

@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use ledger::lease::{self, Keep, Observer, Reply};
-use ledger::tables::{self, Outcome, Path, Schema, Write};
-use ledger::{Command, Effect, Ledger};
+use ledger::tables::{self, Outcome, Path, Schema, Transaction, Write};
+use ledger::{Command, Effect, Ledger, access};
 use member::Member;
 use model::LogIndex;
 use node::link::Mismatch;
@@ -18,7 +18,7 @@ use super::handle::{Input, RaftHandle, shutting_down};
 use super::{DiskFault, Leadership};
 
 /// How long the log may take for a read barrier or a write: longer than an election.
-const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const LOG_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A request without an answer is repeated after this. It may be lost with a leader.
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
@@ -34,6 +34,10 @@ const ENABLE_EVERY: Duration = Duration::from_secs(1);
 pub enum Question {
     Barrier,
     Write(Option<Write>),
+    /// The question's number replaces that of the transaction.
+    Transaction(Transaction),
+    /// A change of the keys and bans from before the migration.
+    OldKeys(access::Change),
     Keep(Keep),
     /// See [`Observer::handle_contact`]. It has no answer.
     Contact(String, LogIndex),
@@ -46,6 +50,7 @@ pub enum Question {
 pub enum Answer {
     Reached,
     Written(Outcome),
+    OldKeys(access::Outcome),
     Kept(Option<Reply>),
 }
 
@@ -53,8 +58,6 @@ pub enum Answer {
 #[derive(Clone, Debug)]
 pub enum Update {
     Row(Path),
-    /// An object that has the files or versions of applications.
-    Deployments,
     /// Anything may have: tables were enabled, or the state was replaced.
     All,
 }
@@ -96,6 +99,12 @@ impl Questions {
             Question::Barrier => return member.handle_read(number),
             Question::Contact(..) | Question::EnableRooms => return,
             Question::Write(write) => Command::Tables(tables::Entry { number, write }),
+            Question::Transaction(it) => Command::Transaction(it.numbered(number)),
+            Question::OldKeys(change) => Command::Access(access::Entry {
+                number,
+                now: super::unix_seconds(),
+                change,
+            }),
             Question::Keep(keep) => {
                 let leases = member.ledger().leases();
                 Command::Lease(self.observer.entry(number, keep, leases, now))
@@ -112,30 +121,71 @@ impl Questions {
 
     /// An entry had this effect.
     pub(super) fn applied(&mut self, effect: &Effect, ledger: &Ledger, raft: &RaftHandle) {
-        if let Effect::Tables(tables::Effect::Written {
-            number,
-            path,
-            outcome,
-        }) = effect
-        {
-            let is_first = raft.tables().enabled().is_none();
-            raft.set_tables(ledger.tables());
-            if is_first {
-                info!("replicated tables and leases are enabled");
-                raft.announce(Update::All);
-            } else if let (Some(path), Outcome::Done) = (path, outcome) {
-                raft.announce(Update::Row(path.clone()));
+        match effect {
+            Effect::Tables(effect) => self.written(effect, ledger, raft),
+            Effect::Lease(lease::Effect::Kept { number, reply }) => {
+                self.observer
+                    .handle_leases(ledger.leases(), node::clock::now());
+                self.answer(*number, Answer::Kept(reply.clone()));
             }
-            self.answer(*number, Answer::Written(*outcome));
-        } else if let Effect::Lease(lease::Effect::Kept { number, reply }) = effect {
-            self.observer
-                .handle_leases(ledger.leases(), node::clock::now());
-            self.answer(*number, Answer::Kept(reply.clone()));
-        } else if let Effect::Object(ledger::object::Effect::Changed { key, .. }) = effect
-            && key.at.vhost.as_str() == origin_config::limits::APPS_VHOST
-        {
-            raft.announce(Update::Deployments);
+            Effect::Access(access::Effect::Changed { number, outcome }) => {
+                raft.note_settings(ledger);
+                self.answer(*number, Answer::OldKeys(*outcome));
+            }
+            Effect::Object(ledger::object::Effect::Changed { key, .. })
+                if key.at.vhost.as_str() == settings::migration::objects::VHOST =>
+            {
+                raft.note_settings(ledger);
+            }
+            Effect::Answer { .. } | Effect::Edge(_) | Effect::Object(_) | Effect::Claim(_) => {}
         }
+    }
+
+    fn written(&mut self, effect: &tables::Effect, ledger: &Ledger, raft: &RaftHandle) {
+        let is_first = raft.tables().enabled().is_none();
+        raft.set_tables(ledger.tables());
+        let is_migrated = settings::position(ledger.tables()).is_some();
+        let (number, outcome, paths, has_settings) = match effect {
+            tables::Effect::Written {
+                number,
+                path,
+                outcome,
+            } => {
+                let paths = path.as_slice();
+                let paths = if *outcome == Outcome::Done {
+                    paths
+                } else {
+                    &[]
+                };
+                let has_settings = !is_migrated && paths.iter().any(settings::migration::reads);
+                (number, outcome, paths, has_settings)
+            }
+            // The steps of the migration change no setting, so only the last one is announced.
+            tables::Effect::Transacted {
+                number,
+                paths,
+                outcome,
+            } => {
+                let is_followed = |it: &Path| settings::follow::FOLLOWED.contains(&it.table());
+                (
+                    number,
+                    outcome,
+                    &paths[..],
+                    is_migrated && paths.iter().any(is_followed),
+                )
+            }
+        };
+        if has_settings {
+            raft.note_settings(ledger);
+        }
+        if is_first {
+            info!("replicated tables and leases are enabled");
+            raft.announce(Update::All);
+        }
+        for path in paths {
+            raft.announce(Update::Row(path.clone()));
+        }
+        self.answer(*number, Answer::Written(*outcome));
     }
 
     /// The state was read from the disk, or replaced.
@@ -144,6 +194,7 @@ impl Questions {
         self.observer
             .handle_leases(ledger.leases(), node::clock::now());
         raft.set_tables(ledger.tables());
+        raft.note_settings(ledger);
         raft.announce(Update::All);
     }
 }
@@ -170,12 +221,20 @@ impl RaftHandle {
     /// After an error the write may still be applied.
     pub async fn write(&self, write: Write) -> Result<bool, Status> {
         self.until_enabled().await?;
-        match self.ask_log(Question::Write(Some(write))).await? {
+        self.ask_to_write(Question::Write(Some(write))).await
+    }
+
+    /// Returns false after a conflict.
+    pub(super) async fn ask_to_write(&self, question: Question) -> Result<bool, Status> {
+        match self.ask_log(question).await? {
             Answer::Written(Outcome::Done) => Ok(true),
             Answer::Written(Outcome::Full) => Err(Status::resource_exhausted(
                 "the replicated tables are full: delete recordings",
             )),
-            Answer::Written(Outcome::Conflict) | Answer::Reached | Answer::Kept(_) => Ok(false),
+            Answer::Written(Outcome::Conflict)
+            | Answer::Reached
+            | Answer::OldKeys(_)
+            | Answer::Kept(_) => Ok(false),
         }
     }
 
@@ -200,7 +259,7 @@ impl RaftHandle {
         self.until_enabled().await.ok()?;
         match self.ask_log(Question::Keep(keep)).await.ok()? {
             Answer::Kept(reply) => reply,
-            Answer::Reached | Answer::Written(_) => None,
+            Answer::Reached | Answer::Written(_) | Answer::OldKeys(_) => None,
         }
     }
 
@@ -223,7 +282,7 @@ impl RaftHandle {
     }
 
     /// Every question may be repeated: the first answer counts, and a second entry changes nothing.
-    async fn ask_log(&self, question: Question) -> Result<Answer, Status> {
+    pub(super) async fn ask_log(&self, question: Question) -> Result<Answer, Status> {
         let check_disk = |answer: fn(&DiskFault) -> Status| match (&question, self.outage()) {
             (Question::Barrier, _) | (_, None) => Ok(()),
             (_, Some(fault)) => Err(answer(&fault)),
@@ -296,7 +355,7 @@ pub async fn enable_rooms(raft: RaftHandle) {
     }
 }
 
-/// Enables tables and leases when this origin leads.
+/// Enables tables and leases when this origin leads, and then migrates the settings.
 ///
 /// A member of 0.2.0 or older holds that back while it runs: a leader of 0.3.0 would pass it the new entries, which it
 /// would skip. A member that is down does not, because applications and jobs need leases.
@@ -315,7 +374,7 @@ pub async fn enable(raft: RaftHandle, mut lead: watch::Receiver<Leadership>) {
             logged = blocker;
         }
         if raft.tables().enabled().is_some() {
-            return;
+            return super::settings::migrate(&raft, lead).await;
         }
         tokio::time::sleep(ENABLE_EVERY).await;
     }

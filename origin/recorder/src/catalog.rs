@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Buf as _, Bytes};
 use futures_util::StreamExt as _;
-use ledger::tables::{Schema, Write};
+use ledger::tables::{Draft, Schema, Write};
 use model::{Epoch, LogIndex, OriginId, StreamKey, VhostName};
 use recording::sessions::Marks;
 use recording::{Catalog, LogStart, Piece, Recording};
@@ -112,6 +112,28 @@ pub(super) async fn update(
         let write = Write::new(&key.to_string(), row.version, stored);
         if *after == before || raft.write(write).await? {
             return Ok(row);
+        }
+    }
+}
+
+/// Changes a row together with other rows, in one transaction. `change` is called again after a conflict.
+pub(super) async fn transact(
+    raft: &RaftHandle,
+    key: &StreamKey,
+    change: &mut (dyn FnMut(&mut Row, &mut Draft<'_>) -> Result<(), Status> + Send),
+) -> Result<(), Status> {
+    loop {
+        let tables = raft.tables();
+        let mut row = read(raft, key).await?.ok_or_else(not_enabled)?;
+        if tables.get::<Recording>(&key.to_string()).version != row.version {
+            continue;
+        }
+        let mut draft = Draft::new(&tables);
+        change(&mut row, &mut draft)?;
+        let stored = Some(&row.catalog.recording).filter(|it| !it.is_blank());
+        draft.put(&key.to_string(), stored);
+        if raft.commit(draft).await? {
+            return Ok(());
         }
     }
 }

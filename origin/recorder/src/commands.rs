@@ -7,10 +7,12 @@ use std::time::Duration;
 use model::{Epoch, RecordMode, StreamKey};
 use recording::Recording;
 use recording::sessions::Marks;
+use settings::channel::{Channel, ChannelName};
+use settings::record::Command;
 use tonic::Status;
 use tracing::info;
 
-use super::{Order, Recorder, stream_named};
+use super::{Recorder, stream_named};
 use hub::Hub;
 use origin_raft::{RaftHandle, Update};
 
@@ -19,7 +21,7 @@ const MIGRATE_AGAIN: Duration = Duration::from_secs(1);
 
 impl Recorder {
     /// Stores and follows commands about single streams.
-    pub async fn order(&self, hub: &Hub, orders: &[(StreamKey, Order)]) -> Result<(), Status> {
+    pub async fn order(&self, hub: &Hub, orders: &[(StreamKey, Command)]) -> Result<(), Status> {
         self.shared.orders.merge(orders).await?;
         for (key, _) in orders {
             self.follow_order(hub, key);
@@ -81,8 +83,10 @@ impl Recorder {
         loop {
             match update {
                 Update::Row(path) => {
-                    let ordered = path.key::<Order>().or(path.key::<Marks>());
-                    if let Some(key) = ordered.and_then(stream_named) {
+                    let ordered = path.key::<Command>().or(path.key::<Marks>());
+                    let channel = path.key::<Channel>().and_then(|it| it.parse().ok());
+                    let channel = channel.as_ref().map(ChannelName::stream);
+                    if let Some(key) = ordered.and_then(stream_named).or(channel) {
                         self.follow_order(hub, &key);
                     }
                     let recorded = path.key::<Recording>().or(path.key::<Marks>());
@@ -106,7 +110,6 @@ impl Recorder {
                         self.sessions().follow(key).await;
                     }
                 }
-                Update::Deployments => {}
             }
             update = updates.next().await;
         }
@@ -136,7 +139,7 @@ impl Recorder {
     }
 
     /// All commands.
-    pub fn orders(&self) -> Vec<(StreamKey, Order)> {
+    pub fn orders(&self) -> Vec<(StreamKey, Command)> {
         self.shared.orders.all()
     }
 

@@ -66,7 +66,7 @@ use self::files::Files;
 pub use self::folder::Folder;
 use self::notices::{Event, Notices, Sending};
 use self::orders::Orders;
-pub use self::orders::{Order, from_wire, to_wire};
+pub use self::orders::{from_wire, to_wire};
 use self::progress::{Counts, Outcomes};
 use self::reading::Reader;
 pub use self::repair::Repair;

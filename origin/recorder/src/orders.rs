@@ -1,57 +1,28 @@
 //! Commands of operators and scripts about single streams: whether they are recorded, whoever publishes them.
 //!
-//! They are rows of a replicated table. Origins of 0.2.0 kept them in a file, which is moved into the table.
+//! [`settings::record`] stores them. Origins of 0.2.0 kept them in a file, which is moved into the tables.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::{fs, io};
 
-use bytes::Bytes;
 use fabric::convert;
 use fabric::v1::{RecordingOrder, RecordingOrders};
-use ledger::tables::Schema;
 use model::StreamKey;
 use parking_lot::Mutex;
+use settings::channel::Channel;
+use settings::record::{self, COMMANDS_MAX, Command};
 use tonic::Status;
 
 use super::catalog::stream_named;
-use origin_config::limits::ORDERS_MAX;
 use origin_raft::RaftHandle;
-
-/// A command. The greatest counts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Order {
-    /// Greater than that of the command before: its sender raises it above what the row has. So a late repetition changes
-    /// nothing. It begins as the wall time.
-    pub at_ms: u64,
-    /// Whether the stream is recorded.
-    pub is_on: bool,
-}
-
-impl Schema for Order {
-    const TABLE: &'static str = "recording-commands";
-
-    fn encode(&self) -> Bytes {
-        [&self.at_ms.to_be_bytes()[..], &[self.is_on.into()]]
-            .concat()
-            .into()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        let (at_ms, rest) = bytes.split_first_chunk()?;
-        Some(Self {
-            at_ms: u64::from_be_bytes(*at_ms),
-            is_on: *rest.first()? != 0,
-        })
-    }
-}
 
 /// All commands.
 pub(super) struct Orders {
     raft: RaftHandle,
     path: PathBuf,
     /// Those of the file, until the table has them.
-    filed: Mutex<BTreeMap<StreamKey, Order>>,
+    filed: Mutex<BTreeMap<StreamKey, Command>>,
 }
 
 impl Orders {
@@ -71,45 +42,32 @@ impl Orders {
     }
 
     /// The command that applies to a stream.
-    pub(super) fn newest(&self, key: &StreamKey) -> Option<Order> {
+    pub(super) fn newest(&self, key: &StreamKey) -> Option<Command> {
         let filed = self.filed.lock().get(key).copied();
-        let row = self.raft.tables().get::<Order>(&key.to_string()).row;
-        row.max(filed)
+        record::of(&self.raft.tables(), key).max(filed)
     }
 
     /// Whether a stream has a channel. Not recording is an ordinary setting there, and no problem.
     pub(super) fn has_channel(&self, key: &StreamKey) -> bool {
-        api::channels::Row::of(&self.raft.tables(), key).is_some()
+        Channel::of(&self.raft.settings(), key).is_some()
     }
 
-    pub(super) fn all(&self) -> Vec<(StreamKey, Order)> {
-        let mut all = self.filed.lock().clone();
-        for (name, order) in self.raft.tables().rows::<Order>() {
-            if let Some(key) = stream_named(name) {
-                let known = all.entry(key).or_insert(order);
-                *known = order.max(*known);
-            }
-        }
-        all.into_iter().collect()
+    pub(super) fn all(&self) -> Vec<(StreamKey, Command)> {
+        let mut streams: BTreeSet<_> = self.filed.lock().keys().cloned().collect();
+        streams.extend(record::streams(&self.raft.tables()));
+        let with_command = |key| self.newest(&key).map(|it| (key, it));
+        streams.into_iter().filter_map(with_command).collect()
     }
 
     /// Stores commands that are newer than the known ones.
-    pub(super) async fn merge(&self, orders: &[(StreamKey, Order)]) -> Result<(), Status> {
-        self.raft.until_enabled().await?;
-        self.raft.barrier().await?;
-        for (key, order) in orders {
-            let newest = |known: Option<Order>| known.max(Some(*order));
-            self.raft.update(&key.to_string(), newest).await?;
-        }
-        let mut all = self.all();
-        // A channel keeps its setting, however many commands follow.
-        all.retain(|(key, _)| !self.has_channel(key));
-        all.sort_by_key(|(_, order)| std::cmp::Reverse(*order));
-        for (key, oldest) in all.into_iter().skip(ORDERS_MAX) {
-            let forget = |known: Option<Order>| known.filter(|known| *known != oldest);
-            self.raft.update(&key.to_string(), forget).await?;
-        }
-        Ok(())
+    pub(super) async fn merge(&self, commands: &[(StreamKey, Command)]) -> Result<(), Status> {
+        let merge = |draft: &mut settings::Draft<'_>| {
+            for (key, command) in commands {
+                record::merge(draft, key, *command);
+            }
+            Ok(())
+        };
+        self.raft.transact(merge).await
     }
 
     /// Moves the commands of the file into the table, if the cluster has tables.
@@ -128,7 +86,7 @@ impl Orders {
 }
 
 /// A line such as `1766538000123 on live/_definst_/a`. Names have no control characters.
-fn read(line: &str) -> Option<(StreamKey, Order)> {
+fn read(line: &str) -> Option<(StreamKey, Command)> {
     let (at_ms, rest) = line.split_once(' ')?;
     let (word, path) = rest.split_once(' ')?;
     let is_on = match word {
@@ -138,18 +96,18 @@ fn read(line: &str) -> Option<(StreamKey, Order)> {
     };
     let key = stream_named(path)?;
     let at_ms = at_ms.parse().ok()?;
-    Some((key, Order { at_ms, is_on }))
+    Some((key, Command { at_ms, is_on }))
 }
 
 /// Reads orders from a message.
-pub fn from_wire(orders: RecordingOrders) -> impl Iterator<Item = (StreamKey, Order)> {
-    let orders = orders.orders.into_iter().take(ORDERS_MAX);
+pub fn from_wire(orders: RecordingOrders) -> impl Iterator<Item = (StreamKey, Command)> {
+    let orders = orders.orders.into_iter().take(COMMANDS_MAX);
     orders.filter_map(|order| {
         let key = convert::key(order.key, "key").ok()?;
         let RecordingOrder { record, at_ms, .. } = order;
         Some((
             key,
-            Order {
+            Command {
                 at_ms,
                 is_on: record,
             },
@@ -158,7 +116,7 @@ pub fn from_wire(orders: RecordingOrders) -> impl Iterator<Item = (StreamKey, Or
 }
 
 /// Orders as a message.
-pub fn to_wire(orders: &[(StreamKey, Order)]) -> RecordingOrders {
+pub fn to_wire(orders: &[(StreamKey, Command)]) -> RecordingOrders {
     let orders = orders.iter().map(|(key, order)| RecordingOrder {
         key: Some(key.into()),
         record: order.is_on,

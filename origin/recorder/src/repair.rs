@@ -233,7 +233,6 @@ impl Repair {
                         self.change(|it| it.handle_row(&key, row.map_or(0, |it| it.revision())));
                     }
                 }
-                Update::Deployments => {}
             }
         }
     }

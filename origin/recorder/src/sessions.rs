@@ -14,7 +14,7 @@ use recording::sessions::{Full, Marks, Stop, Tickets};
 use tonic::Status;
 use tracing::debug;
 
-use super::{Order, Recorder};
+use super::Recorder;
 use hub::Hub;
 use hub::stream::OnLink;
 use origin_raft::RaftHandle;
@@ -80,7 +80,7 @@ impl Sessions {
 
     /// Ends the recording of one publish.
     pub async fn stop(&self, key: &StreamKey, epoch: Epoch) -> Result<LogIndex, Status> {
-        let command_ms = self.command_ms(&key.to_string());
+        let command_ms = self.command_ms(key);
         self.change(key, &|marks| marks.end(Stop { epoch, command_ms }))
             .await
     }
@@ -103,12 +103,12 @@ impl Sessions {
     fn stopped(&self, key: &StreamKey) -> Option<Epoch> {
         let name = key.to_string();
         let stop = self.raft.tables().get::<Marks>(&name).row?.stop()?;
-        (self.command_ms(&name) <= stop.command_ms).then_some(stop.epoch)
+        (self.command_ms(key) <= stop.command_ms).then_some(stop.epoch)
     }
 
-    fn command_ms(&self, name: &str) -> u64 {
-        let order = self.raft.tables().get::<Order>(name).row;
-        order.map_or(0, |it| it.at_ms)
+    fn command_ms(&self, key: &StreamKey) -> u64 {
+        let command = settings::record::of(&self.raft.tables(), key);
+        command.map_or(0, |it| it.at_ms)
     }
 
     /// See [`Marks::follow`]. After a failure, the next change of the catalog's row repeats it.

@@ -1,4 +1,4 @@
-//! Drives the [`Scheduler`] of jobs, and keeps the rules from the admin API in a replicated table.
+//! Drives the [`Scheduler`] of jobs, and checks the rules from the admin API against the edges' configurations.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -9,18 +9,18 @@ use std::time::{Duration, Instant};
 use access::channel::ChannelName;
 use api::channels::Rules;
 use api::problems::Known;
-use bytes::Bytes;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_server::{Jobs, JobsServer};
-use jobs::limits::{REPORT_EVERY, RULES_MAX};
+use jobs::limits::REPORT_EVERY;
 use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
-use jobs::{Definition, Kind, Reason, Rule, Scheduler};
-use ledger::tables::{Schema, Tables, Write};
+use jobs::{Definition, Reason, Rule, Scheduler};
 use model::{LogIndex, StreamKey, VhostName};
 use node::shutdown::Drain;
 use parking_lot::{Mutex, MutexGuard};
 use problems::{Code, HeldBack, Subject};
+use settings::channel::Channel;
+use settings::rule;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -30,7 +30,7 @@ use tracing::info;
 
 use super::slots::Slots;
 use origin_config::limits::{HELLO_TIMEOUT, Limits};
-use origin_raft::restore::restored_at;
+use origin_raft::settings::refused;
 use origin_raft::{Leadership, RaftHandle, Update};
 
 /// Serves edges and operators. Clones are the same.
@@ -63,10 +63,6 @@ struct Edge {
     successors: Vec<(JobId, u64)>,
 }
 
-/// A rule from the API, with its secrets.
-#[derive(Clone, PartialEq)]
-struct Row(Definition);
-
 /// How often new publishes and silent workers are looked for while there are rules.
 const TICK: Duration = Duration::from_millis(200);
 
@@ -81,18 +77,6 @@ const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Commands that wait for one edge. A plan that does not fit is sent later.
 const QUEUE: usize = 8;
-
-impl Schema for Row {
-    const TABLE: &'static str = "jobs";
-
-    fn encode(&self) -> Bytes {
-        self.0.encode()
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        Definition::decode(bytes).map(Self)
-    }
-}
 
 impl Service {
     /// Serves until `stopped`.
@@ -141,8 +125,8 @@ impl Service {
             let changed = async {
                 loop {
                     match updates.next().await {
-                        Update::Row(path) if path.key::<Row>().is_none() => {}
-                        Update::Deployments => {}
+                        Update::Row(path)
+                            if path.key::<rule::Row>().or(path.key::<Channel>()).is_none() => {}
                         Update::Row(_) | Update::All => return,
                     }
                 }
@@ -203,107 +187,50 @@ impl Service {
 
     /// The rules that apply to a channel.
     pub async fn of_channel(&self, name: &ChannelName, known: &Known) -> Rules {
-        let own = self.own(name);
+        let own = rule::own(&self.raft.settings(), name);
         self.load();
         drop(self.schedule(None).await);
         Rules::of(name, &self.state().scheduler, &own, known)
-    }
-
-    /// The rules from the API.
-    pub fn stored(&self) -> Vec<Rule> {
-        rules_in(&self.raft.tables())
-    }
-
-    /// The rules from the API that name exactly the stream of a channel.
-    pub fn own(&self, name: &ChannelName) -> Vec<Rule> {
-        let (mut rules, path) = (self.stored(), name.path());
-        rules.retain(|it| it.about.streams.only() == Some(&path));
-        rules
     }
 
     /// The publishes that the rules make renditions of a channel's stream.
     pub async fn published_renditions(&self, name: &ChannelName) -> Vec<StreamKey> {
         self.load();
         drop(self.schedule(None).await);
-        let (state, path) = (self.state(), name.path());
-        let rules = state
-            .scheduler
-            .rules()
-            .iter()
-            .filter(|it| it.streams.has(&path));
-        let suffixes = rules.flat_map(|it| &it.renditions.suffixes);
-        let stream =
-            |suffix| StreamKey::at_path(VhostName::default_vhost(), &format!("{path}{suffix}"));
-        suffixes.flat_map(stream).collect()
+        let suffixes = jobs::Catalog::suffixes(self.state().scheduler.rules());
+        let paths = suffixes.iter().flat_map(|it| it.renditions_of(name));
+        let stream = |path: String| StreamKey::at_path(VhostName::default_vhost(), &path);
+        paths.flat_map(stream).collect()
     }
 
     /// See [`Scheduler::host_to_confirm`].
     pub fn host_to_confirm(&self, definition: &Definition) -> Option<String> {
-        let rule = Rule::new(definition.clone())
-            .and_then(Rule::check_new)
-            .ok()?;
+        let rule = rule::check(definition.clone()).ok()?;
         let state = self.state();
         Some(state.scheduler.host_to_confirm(&rule.about)?.name.clone())
     }
 
+    /// Refuses a rule whose name is in the configuration of an edge, or whose hosts no worker connects to.
+    pub fn check(&self, rule: &Rule) -> Result<(), Status> {
+        self.check_stored(&rule.about.name)?;
+        let refusal = self.state().scheduler.refuses_hosts(&rule.about);
+        refusal.map_or(Ok(()), |why| Err(Status::failed_precondition(why)))
+    }
+
     /// Stores a rule. Returns its name.
     pub async fn add(&self, definition: Definition) -> Result<String, Status> {
-        let rule = Rule::new(definition).and_then(Rule::check_new);
-        let rule = rule.map_err(|why| Status::failed_precondition(why.to_string()))?;
-        let name = rule.about.name.clone();
-        self.check_stored(&name)?;
-        if let Some(why) = self.state().scheduler.refuses_hosts(&rule.about) {
-            return Err(Status::failed_precondition(why));
-        }
-        self.raft.barrier().await?;
-        if let Some(Row(other)) = self
-            .raft
-            .tables()
-            .get::<Row>(&name)
-            .row
-            .filter(|it| it.0.kind != rule.about.kind)
-        {
-            let why = format!(
-                "{name} is a rule of the kind {}: remove it, or choose another name",
-                other.kind.name()
-            );
-            return Err(Status::failed_precondition(why));
-        }
-        if self
-            .raft
-            .tables()
-            .rows::<Row>()
-            .filter(|(other, _)| *other != name)
-            .count()
-            >= RULES_MAX
-        {
-            return Err(Status::resource_exhausted(format!(
-                "there are {RULES_MAX} rules already"
-            )));
-        }
-        self.raft
-            .update(&name, |_| Some(Row(rule.definition.clone())))
-            .await?;
-        // An equal rule is not written again.
-        self.start(&name).await?;
-        let (kind, about) = (rule.about.kind.name(), &rule.about);
-        info!(
-            name,
-            kind,
-            streams = about.streams.as_str(),
-            target = about.target,
-            "a rule for jobs is added"
-        );
-        Ok(name)
+        let rule = rule::check(definition).map_err(refused)?;
+        self.check(&rule)?;
+        self.raft.transact(|it| rule::add(it, &rule)).await?;
+        log_added(&rule);
+        Ok(rule.about.name)
     }
 
     pub async fn remove(&self, name: &str) -> Result<(), Status> {
-        self.raft.barrier().await?;
-        if self.raft.tables().get::<Row>(name).row.is_none() {
+        if !self.raft.transact(|it| Ok(rule::remove(it, name))).await? {
             self.check_stored(name)?;
-            return Err(unknown(name));
+            return Err(refused(rule::unknown(name)));
         }
-        self.raft.update(name, |_: Option<Row>| None).await?;
         info!(name, "a rule for jobs is removed");
         Ok(())
     }
@@ -327,33 +254,16 @@ impl Service {
         }
     }
 
-    /// Starts a rule if it [is paused](is_paused), and returns whether it was.
-    async fn start(&self, name: &str) -> Result<bool, Status> {
-        loop {
-            let tables = self.raft.tables();
-            if !is_paused(&tables, name) {
-                return Ok(false);
-            }
-            let read = tables.get::<Row>(name);
-            let write = Write::new(name, read.version, read.row.as_ref());
-            if self.raft.write(write).await? {
-                info!(name, "a restored push is started");
-                return Ok(true);
-            }
-        }
-    }
-
+    /// Starts a paused push, or makes the jobs of a rule begin a new attempt.
     pub async fn restart(&self, name: &str) -> Result<(), Status> {
         self.raft.barrier().await?;
         let is_configured = self.state().scheduler.is_configured(name);
-        if !is_configured && self.start(name).await? {
+        if !is_configured && self.raft.transact(|it| rule::resume(it, name)).await? {
+            info!(name, "a restored push is started");
             return Ok(());
         }
         let mut state = self.state();
         state.scheduler.restart(name);
-        if !is_configured && self.raft.tables().get::<Row>(name).row.is_none() {
-            return Err(unknown(name));
-        }
         let own = state
             .scheduler
             .list()
@@ -398,13 +308,11 @@ impl Service {
     }
 
     fn load(&self) {
-        let tables = self.raft.tables();
-        let rules = rules_in(&tables);
-        let names = rules.iter().map(|it| &it.about.name);
-        let paused = names.filter(|name| is_paused(&tables, name));
+        let stored = rule::all(&self.raft.tables());
+        let paused = stored.iter().filter(|it| it.is_paused);
         let scheduler = &mut self.state().scheduler;
-        scheduler.set_paused(paused.cloned());
-        scheduler.set_stored(rules);
+        scheduler.set_paused(paused.map(|it| it.rule.about.name.clone()));
+        scheduler.set_stored(stored.into_iter().map(|it| it.rule));
     }
 
     /// `is_leader` is `None` if the caller does not know. The state is still locked, so its plans cover all reports.
@@ -526,19 +434,15 @@ impl State {
     }
 }
 
-fn rules_in(tables: &Tables) -> Vec<Rule> {
-    let rows = tables.rows::<Row>();
-    rows.filter_map(|(_, row)| Rule::new(row.0).ok()).collect()
-}
-
-/// A push is paused if its row was last written before a restore. The cluster of the backup may still send to its destination.
-fn is_paused(tables: &Tables, name: &str) -> bool {
-    let read = tables.get::<Row>(name);
-    read.row.is_some_and(|it| it.0.kind == Kind::Push) && read.version < restored_at(tables)
-}
-
-fn unknown(name: &str) -> Status {
-    Status::not_found(format!("there is no rule {name}"))
+/// Logs a rule that was stored, without its secrets.
+pub fn log_added(Rule { about, .. }: &Rule) {
+    info!(
+        name = about.name,
+        kind = about.kind.name(),
+        streams = about.streams.as_str(),
+        target = about.target,
+        "a rule for jobs is added"
+    );
 }
 
 #[tonic::async_trait]

@@ -10,6 +10,7 @@ pub mod cluster;
 pub mod detours;
 pub mod directory;
 pub mod fms;
+pub mod following;
 mod forward;
 pub mod jobs;
 pub mod leases;

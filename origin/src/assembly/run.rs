@@ -141,8 +141,9 @@ impl Origin {
         reporting.spawn(node::task::boxed(members));
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
+        let following = service::following::Service::new(raft.clone(), lead.clone(), limits);
         let access =
-            service::access::Service::new(raft.clone(), lead.clone(), reports.clone(), limits);
+            service::access::Service::new(raft.clone(), following.clone(), reports.clone());
         let recordings =
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
         let scripts =
@@ -222,6 +223,7 @@ impl Origin {
             .add_service(jobs.server())
             .add_service(reports.server())
             .add_service(access.server())
+            .add_service(following.server())
             .serve_with_incoming_shutdown(listener.incoming(), stopped.draining());
         tokio::pin!(grpc);
         let shutdown = Shutdown {

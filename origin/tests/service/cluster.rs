@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fake_cluster::{Attached, Cluster, node_id, stream};
-use fabric::v1::AccessWatch;
-use fabric::v1::access_client::AccessClient;
+use fabric::v1::SettingsWanted;
+use fabric::v1::settings_client::SettingsClient;
 use ledger::{Answer, Request, claim, edge};
 use member::disk::FAILING_FOR;
 use model::Epoch;
@@ -93,10 +93,10 @@ async fn an_origin_without_a_majority_reports_its_keys_as_behind() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn streaming_calls_are_limited_by_the_number_of_links() {
     let cluster = Cluster::with(1, |config| config.limits.links = 1).await;
-    let mut client = AccessClient::new(cluster.channel(0));
+    let mut client = SettingsClient::new(cluster.channel(0));
     let mut open = Vec::new();
     let refused = loop {
-        match client.watch(AccessWatch::default()).await {
+        match client.follow(SettingsWanted::default()).await {
             Ok(call) => open.push(call),
             Err(status) => break status,
         }

@@ -6,9 +6,9 @@ use std::num::NonZeroU64;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric::v1::AccessWatch;
-use fabric::v1::access_client::AccessClient;
+use fabric::v1::SettingsWanted;
 use fabric::v1::cluster_client::ClusterClient;
+use fabric::v1::settings_client::SettingsClient;
 use fabric::v1::shared_client::SharedClient;
 use fabric::v1::{ClusterStatus, StatusRequest, ToLedger, ToReplica};
 use ledger::wire::{ToEdge, ToOrigin};
@@ -296,11 +296,11 @@ impl Cluster {
         }
     }
 
-    /// Whether an origin tells a new edge that its keys may be outdated. `None` if it does not answer.
+    /// Whether an origin tells a new edge that its settings may be outdated. `None` if it does not answer.
     pub(crate) async fn is_behind(&self, index: usize) -> Option<bool> {
-        let mut client = AccessClient::new(self.channel(index));
-        let mut states = client.watch(AccessWatch::default()).await.ok()?;
-        Some(states.get_mut().message().await.ok()??.behind)
+        let mut client = SettingsClient::new(self.channel(index));
+        let mut states = client.follow(SettingsWanted::default()).await.ok()?;
+        Some(states.get_mut().message().await.ok()??.is_behind)
     }
 
     pub(crate) async fn until_behind(&self, index: usize, behind: bool) {

@@ -1,56 +1,109 @@
-//! Channels, as far as access is concerned: their names, and the issued keys that stand for them.
-//!
-//! Everything that an edge must know to protect a channel is an [issued key](crate::issued) with a reserved name. So it reaches
-//! the edges as keys do, also through an origin of 0.3.0, and a change is confirmed by every edge.
+//! Channels, as far as access is concerned: their names, and [which channel](owner) a stream belongs to.
 
+use std::borrow::Borrow;
 use std::fmt;
 use std::str::FromStr;
 
 use model::{InstanceName, StreamKey, VhostName};
 
+use crate::Pattern;
+
 /// The application of all channels.
 const APP: &str = "live";
+
+/// Characters of a name. The names of a channel's rules begin with it, and have at most 64.
+const NAME_MAX: usize = 40;
 
 /// The name of a channel. Its stream is `live/NAME`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChannelName(String);
 
-/// What a key with a reserved name stands for. Operators cannot choose such names, which contain a colon.
+/// Who may watch a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Role<'a> {
-    /// The channel exists. Nobody has this key's secret; its hash changes whenever the texts or the poster have changed.
-    Revision,
-    /// The channel is private. Nobody has this key's secret.
+pub enum Visibility {
+    /// The access rules decide.
+    Public,
+    /// Only viewers with one of the channel's links.
     Private,
-    /// The share link with this ID.
-    Link(&'a str),
-    /// An operator's preview, with its ID.
-    Preview(&'a str),
+}
+
+/// Publishes that are renditions of other streams.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Suffixes {
+    /// The sources.
+    pub of: Pattern,
+    /// What the names of their renditions end with.
+    pub suffixes: Vec<String>,
+}
+
+/// The channel that a stream belongs to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Owner {
+    /// The channel's name.
+    pub name: ChannelName,
+    /// The channel's visibility.
+    pub visibility: Visibility,
+    /// The stream is a published rendition of the channel's stream, and not that stream itself.
+    pub is_rendition: bool,
+}
+
+/// The channel that the stream at `path` belongs to, as its own stream or as a published rendition. `visibility` looks up
+/// a channel by its name. With `None` for `suffixes`, the rules for renditions are unknown, and any ending may be a suffix.
+///
+/// A name can fit several channels: `live/a_low` may be a channel and a rendition of `live/a`. A private channel wins then,
+/// so that a second channel cannot open its media.
+pub fn owner(
+    path: &str,
+    suffixes: Option<&[Suffixes]>,
+    visibility: impl Fn(&str) -> Option<Visibility>,
+) -> Option<Owner> {
+    let name = path.strip_prefix(APP)?.strip_prefix('/')?;
+    let by_rule = suffixes.unwrap_or_default().iter().flat_map(|rule| {
+        rule.suffixes.iter().filter_map(|suffix| {
+            let is_source = rule.of.has(path.strip_suffix(suffix.as_str())?);
+            name.strip_suffix(suffix.as_str()).filter(|_| is_source)
+        })
+    });
+    let guessed = (1..name.len().min(NAME_MAX + 1)).take_while(|_| suffixes.is_none());
+    let guessed = guessed.filter_map(|length| name.get(..length));
+    let candidates = std::iter::once(name).chain(by_rule).chain(guessed);
+    let known = candidates.filter_map(|it| Some((it, visibility(it).filter(|_| is_name(it))?)));
+    let (found, visibility) = known.min_by_key(|(_, it)| *it == Visibility::Public)?;
+    Some(Owner {
+        name: ChannelName(found.to_owned()),
+        visibility,
+        is_rendition: found != name,
+    })
+}
+
+impl Suffixes {
+    /// The paths of the publishes that are renditions of a channel's stream.
+    pub fn renditions_of(&self, channel: &ChannelName) -> impl Iterator<Item = String> {
+        let path = channel.path();
+        let suffixes = self
+            .of
+            .has(&path)
+            .then_some(&self.suffixes)
+            .into_iter()
+            .flatten();
+        suffixes.map(move |it| format!("{path}{it}"))
+    }
 }
 
 impl ChannelName {
-    /// Characters of a name. The names of a channel's rules begin with it, and have at most 64.
-    pub(crate) const MAX: usize = 40;
-
-    /// A path without the application of channels; `None` in another application.
-    pub(crate) fn rest_of(path: &str) -> Option<&str> {
-        path.strip_prefix(APP)?.strip_prefix('/')
-    }
-
     /// The name that a channel of this stream would have. `None` if no channel can have the stream.
     #[must_use]
     pub fn of(stream: &StreamKey) -> Option<Self> {
         let at = &stream.at;
-        let is_plain = at.app.as_str() == APP
-            && at.vhost == VhostName::default_vhost()
+        let is_plain = at.vhost == VhostName::default_vhost()
             && at.instance == InstanceName::default_instance();
-        is_plain.then(|| stream.name.as_str().parse().ok())?
+        is_plain.then(|| Self::at(&stream.path()))?
     }
 
-    /// The names of all channels that a stream may belong to: its own, and each that it may be a rendition of by a suffix.
-    pub fn candidates(path: &str) -> impl Iterator<Item = &str> {
-        let name = Self::rest_of(path).unwrap_or_default();
-        (1..=name.len().min(Self::MAX)).filter_map(|length| name.get(..length))
+    /// The same for the path of a stream.
+    #[must_use]
+    pub fn at(path: &str) -> Option<Self> {
+        Some(owner(path, Some(&[]), |_| Some(Visibility::Public))?.name)
     }
 
     /// The name as text.
@@ -79,11 +132,7 @@ impl FromStr for ChannelName {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
-        let is_name = text.len() <= Self::MAX
-            && text.bytes().all(is_allowed)
-            && text.starts_with(|it: char| it.is_ascii_alphanumeric());
-        is_name.then(|| Self(text.to_owned())).ok_or(
+        is_name(text).then(|| Self(text.to_owned())).ok_or(
             "expected a name such as main: up to 40 of a-z, A-Z, 0-9, - and _, with a letter or digit first",
         )
     }
@@ -95,49 +144,17 @@ impl fmt::Display for ChannelName {
     }
 }
 
-impl<'a> Role<'a> {
-    /// The name of the key that has this role for a channel.
-    #[must_use]
-    pub fn key_name(self, channel: &str) -> String {
-        match self {
-            Self::Revision => format!("{channel}:revision"),
-            Self::Private => format!("{channel}:private"),
-            Self::Link(id) => format!("{channel}:link-{id}"),
-            Self::Preview(id) => format!("{channel}:preview-{id}"),
-        }
-    }
-
-    /// The channel and the role of a key. `None` for a key that an operator has named.
-    #[must_use]
-    pub fn of(key_name: &'a str) -> Option<(&'a str, Self)> {
-        let (channel, role) = key_name.split_once(':')?;
-        let role = match role.split_once('-') {
-            None if role == "revision" => Self::Revision,
-            None if role == "private" => Self::Private,
-            Some(("link", id)) => Self::Link(id),
-            Some(("preview", id)) => Self::Preview(id),
-            None | Some(_) => return None,
-        };
-        Some((channel, role))
-    }
-
-    /// Whether the key with this name is an operator's preview.
-    #[must_use]
-    pub fn is_preview(key_name: &'a str) -> bool {
-        matches!(Self::of(key_name), Some((_, Self::Preview(_))))
-    }
-
-    /// Whether a viewer who presents the key may watch.
-    #[must_use]
-    pub const fn admits(self) -> bool {
-        matches!(self, Self::Link(_) | Self::Preview(_))
+impl Borrow<str> for ChannelName {
+    fn borrow(&self) -> &str {
+        &self.0
     }
 }
 
-/// Whether a key may be used for a path. The pattern of a link also matches longer paths, which are other streams.
-pub(crate) fn is_in_scope(key_name: &str, path: &str) -> bool {
-    Role::of(key_name)
-        .is_none_or(|(channel, role)| role.admits() && ChannelName::rest_of(path) == Some(channel))
+fn is_name(text: &str) -> bool {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    text.len() <= NAME_MAX
+        && text.bytes().all(is_allowed)
+        && text.starts_with(|it: char| it.is_ascii_alphanumeric())
 }
 
 #[cfg(test)]
@@ -147,19 +164,43 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_stream_belongs_to_its_own_channel_or_to_that_of_its_source() {
+        let rules = [Suffixes {
+            of: "live/a*".parse().unwrap(),
+            suffixes: vec!["_low".to_owned()],
+        }];
+        let visibility = |name: &str| match name {
+            "a" | "ab_low" | "b" => Some(Visibility::Private),
+            "ab" | "a_low" | "ac" | "ac_low" | "ad" => Some(Visibility::Public),
+            _ => None,
+        };
+        for (path, suffixes, expected) in [
+            ("live/a", Some(&rules[..]), Some(("a", false))),
+            ("live/ad_low", Some(&rules), Some(("ad", true))),
+            ("live/a_low", Some(&rules), Some(("a", true))),
+            ("live/ab_low", Some(&rules), Some(("ab_low", false))),
+            ("live/ac_low", Some(&rules), Some(("ac_low", false))),
+            ("live/b_low", Some(&rules), None),
+            ("live/b_low", None, Some(("b", true))),
+            ("live/a/b", Some(&rules), None),
+            ("live2/a", None, None),
+        ] {
+            let found = owner(path, suffixes, visibility);
+            let found = found.as_ref().map(|it| (it.name.as_str(), it.is_rendition));
+            assert_eq!(found, expected, "{path}");
+        }
+    }
+
     proptest! {
         #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(56), ..ProptestConfig::default() })]
 
         #[test]
-        fn a_name_has_one_stream_and_its_keys_are_read_back(text in "[a-zA-Z0-9_.:/ -]{0,6}|[a-z0-9]{38,42}", id in "[0-9a-f]{8}") {
+        fn a_name_has_one_stream(text in "[a-zA-Z0-9_.:/ -]{0,6}|[a-z0-9]{38,42}") {
             if let Ok(name) = text.parse::<ChannelName>() {
                 let stream = crate::spelling::canonical(name.stream());
                 prop_assert_eq!(stream.path(), name.path());
                 prop_assert_eq!(ChannelName::of(&stream), Some(name));
-                for role in [Role::Revision, Role::Private, Role::Link(&id), Role::Preview(&id)] {
-                    let key = role.key_name(&text);
-                    prop_assert_eq!(Role::of(&key), Some((text.as_str(), role)));
-                }
             }
         }
     }

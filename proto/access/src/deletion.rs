@@ -70,6 +70,7 @@ mod tests {
             public: None,
             secrets: Vec::new(),
             at_once: None,
+            link: None,
         };
         let issued = Client {
             issued: vec![Presented {

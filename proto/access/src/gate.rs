@@ -24,7 +24,7 @@ mod script;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +32,7 @@ use std::time::Duration;
 use model::{AppInstance, AppName, StreamKey};
 
 use self::bans::Bans;
-pub use self::channels::{Channel, Suffixes};
+pub use self::channels::Channel;
 pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
 use self::grant::{Basis, Granted};
 pub use self::grant::{Grant, Sharing};
@@ -43,6 +43,7 @@ pub use self::refusal::{Cause, Refusal};
 use self::request::{Asked, Wanted};
 pub use self::request::{Caller, Connect, Connecting, Delete, Play, Publish, Request};
 pub use self::script::ScriptAccess;
+use crate::channel::{ChannelName, Suffixes, Visibility};
 use crate::issued::IssuedKeys;
 pub use crate::pattern::is_in_folders;
 use crate::{Network, Policy, Rates};
@@ -67,7 +68,7 @@ pub struct Settings {
     pub guesses_per_second: u32,
 }
 
-/// How well the issued keys are known.
+/// How well the issued keys and the channels are known.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Knowledge {
     /// No origin has reported them.
@@ -89,8 +90,11 @@ pub struct Gate {
     scripts: Option<BTreeSet<String>>,
     /// `None` until an origin has reported the rules for renditions.
     suffixes: Option<Vec<Suffixes>>,
+    channels: BTreeMap<ChannelName, Visibility>,
     /// Private channels that were deleted, and the uptime until which their streams stay closed.
-    deleted: std::collections::BTreeMap<String, Duration>,
+    deleted: BTreeMap<ChannelName, Duration>,
+    /// The applications with a deployed version. They have a script even before an origin has reported that.
+    deployed: BTreeSet<String>,
     bans: Bans,
     publishes: Option<Rates<IpAddr, Duration>>,
     guesses: Guesses,
@@ -111,7 +115,9 @@ impl Gate {
             knowledge: Knowledge::None,
             scripts: None,
             suffixes: None,
-            deleted: std::collections::BTreeMap::new(),
+            channels: BTreeMap::new(),
+            deleted: BTreeMap::new(),
+            deployed: BTreeSet::new(),
             bans: Bans::default(),
             publishes: (publishes > 0).then(|| Rates::new(publishes, ADDRESSES_MAX)),
             guesses: Guesses::new(settings.guesses_per_second),
@@ -190,7 +196,7 @@ impl Gate {
         self.policy = policy;
     }
 
-    /// The issued keys, to change them. Call [`Self::note_deleted_channels`] afterwards.
+    /// The issued keys, to change them.
     pub const fn issued(&mut self) -> &mut IssuedKeys {
         &mut self.issued
     }
@@ -205,6 +211,14 @@ impl Gate {
     /// An origin has reported the applications with a script. Returns whether it is the first report.
     pub fn learn_scripts(&mut self, applications: BTreeSet<String>) -> bool {
         self.scripts.replace(applications).is_none()
+    }
+
+    /// Sets whether an application has a deployed version.
+    pub fn set_deployed(&mut self, app: &str, is_deployed: bool) {
+        match is_deployed {
+            true => self.deployed.insert(app.to_owned()),
+            false => self.deployed.remove(app),
+        };
     }
 
     /// Refuses new requests from a network until then.
@@ -428,7 +442,8 @@ impl Gate {
 
     /// Whether an application has a script that decides about this client.
     fn is_scripted_for(&self, caller: &Caller, app: &AppName) -> bool {
-        let has_script = self.scripts.iter().any(|all| all.contains(app.as_str()));
+        let mut known = self.scripts.iter().chain([&self.deployed]);
+        let has_script = known.any(|all| all.contains(app.as_str()));
         let mut open = self.policy.http_without_script.iter();
         let is_open = caller.is_http && open.any(|name| name == "*" || name == app.as_str());
         has_script && !is_open && !caller.skips_scripts

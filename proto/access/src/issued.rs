@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use sha2::{Digest as _, Sha256};
 
-use crate::channel::{self, Role};
+use crate::channel::ChannelName;
 use crate::{Pattern, Verb};
 
 /// SHA-256 of a key's secret. The secret is random, so it cannot be found by its hash.
@@ -33,6 +33,17 @@ pub struct IssuedKey {
     pub secrets: Vec<(Hash, Option<Duration>)>,
     /// How many streams may be published and played with it at a time.
     pub at_once: Option<u32>,
+    /// Set if the key is a share link or a preview.
+    pub link: Option<LinkTo>,
+}
+
+/// The channel that a share link or a preview opens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LinkTo {
+    /// The channel.
+    pub channel: ChannelName,
+    /// The link is an operator's preview, whose plays are left out of the audience.
+    pub is_preview: bool,
 }
 
 /// A key that a client presents.
@@ -48,9 +59,11 @@ impl Presented {
     /// Whether it allows this at the time `now`.
     #[must_use]
     pub fn allows(&self, verb: Verb, path: &str, now: Duration) -> bool {
+        // The pattern of a link also matches longer paths, which are other streams.
+        let is_in_scope = |link: &LinkTo| link.channel.path() == path;
         self.key.may.contains(&verb)
             && self.key.on.has(path)
-            && channel::is_in_scope(&self.key.name, path)
+            && self.key.link.as_ref().is_none_or(is_in_scope)
             && self.until.is_none_or(|until| now < until)
     }
 }
@@ -62,8 +75,6 @@ pub struct IssuedKeys {
     by_secret: HashMap<Hash, Arc<IssuedKey>>,
     /// How many keys are about connections.
     for_connections: usize,
-    /// The channels whose mark of privacy was removed since the gate last looked.
-    pub(crate) unmarked: Vec<String>,
 }
 
 impl IssuedKey {
@@ -73,21 +84,20 @@ impl IssuedKey {
 }
 
 impl IssuedKeys {
-    /// Adds a key, or replaces the one of this name. Returns whether somebody may have lost access: there was
-    /// another key, or this one makes a channel private.
+    /// Adds a key, or replaces the one of this name. Returns whether it has replaced another key, so that a client may
+    /// have lost access.
     pub fn insert(&mut self, key: IssuedKey) -> bool {
         if self.by_name.get(&key.name).is_some_and(|it| **it == key) {
             return false;
         }
         let had_other = self.revoke(&key.name);
-        let closes = matches!(Role::of(&key.name), Some((_, Role::Private)));
         self.for_connections += usize::from(key.is_for_connections());
         let key = Arc::new(key);
         for (secret, _) in &key.secrets {
             self.by_secret.insert(*secret, key.clone());
         }
         self.by_name.insert(key.name.clone(), key);
-        had_other || closes
+        had_other
     }
 
     /// Removes a key. Returns whether there was one.
@@ -96,9 +106,6 @@ impl IssuedKeys {
             return false;
         };
         self.for_connections -= usize::from(key.is_for_connections());
-        if let Some((channel, Role::Private)) = Role::of(name) {
-            self.unmarked.push(channel.to_owned());
-        }
         for (secret, _) in &key.secrets {
             // Another key may have the same secret.
             if self
@@ -115,16 +122,6 @@ impl IssuedKeys {
     /// Whether a key allows to read, write or peer.
     pub(crate) const fn has_key_for_connections(&self) -> bool {
         self.for_connections > 0
-    }
-
-    /// The names of all keys.
-    pub fn names(&self) -> impl Iterator<Item = &str> {
-        self.by_name.keys().map(String::as_str)
-    }
-
-    /// The key that has a role for a channel.
-    pub(crate) fn of_channel(&self, channel: &str, role: Role<'_>) -> Option<&IssuedKey> {
-        self.by_name.get(&role.key_name(channel)).map(Arc::as_ref)
     }
 
     /// The streams that keys stand for.
@@ -166,6 +163,7 @@ mod tests {
                 .map(|(secret, until)| (hash(secret), until.map(Duration::from_secs)))
                 .collect(),
             at_once: None,
+            link: None,
         }
     }
 

@@ -104,7 +104,7 @@ impl Rights {
 
         let names = tokens.filter_map(|(token, _)| Some((token.subject.as_deref()?, "token")));
         // The key of a share link belongs to a channel, and names no person.
-        let keys = keys.filter(|(key, _)| crate::channel::Role::of(&key.name).is_none());
+        let keys = keys.filter(|(key, _)| key.link.is_none());
         let names = names.chain(keys.map(|(key, _)| (key.name.as_str(), "key")));
         let mut names = names.chain(client.user.map(|user| (user, "user")));
         Self {

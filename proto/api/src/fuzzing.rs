@@ -41,11 +41,15 @@ pub fn request(input: &[u8]) {
 /// A file is accepted that a browser could take for a document, or its chunks are not the file.
 pub fn poster(input: &[u8]) {
     use ledger::tables::Schema as _;
-    if let Ok(poster) = crate::channels::Poster::inspect(input, 0, 0) {
+    if let Ok(poster) = crate::channels::poster::inspect(input, 0, 0) {
         assert!(matches!(input[0], 0x89 | 0xff | b'R'));
         assert!((1..=4_096).contains(&poster.width) && (1..=4_096).contains(&poster.height));
         let file = bytes::Bytes::copy_from_slice(input);
-        let chunks: Vec<_> = poster.chunks(&file).map(|(_, it)| it.encode()).collect();
+        let chunks: Vec<_> = poster
+            .upload()
+            .chunks(&file)
+            .map(|(_, it)| it.encode())
+            .collect();
         assert_eq!(chunks.concat(), input);
     }
 }

@@ -1,9 +1,10 @@
 //! Issued keys. The node that receives a change hashes the secret, so only the hash crosses a link.
 
-use messages::v1::{AccessChange, AccessKey};
+use messages::v1::AccessChange;
 use model::Secret;
+use settings::key::Named;
 
-use crate::response::{IssuedKey, Key};
+use crate::response::{IssuedKey, Key, Keys};
 use crate::{Error, owned};
 
 /// A request that changes a key.
@@ -85,11 +86,16 @@ impl KeyChange {
     }
 }
 
-/// A key in a list.
+/// All keys, also the stream keys of channels. Channels list their links themselves.
 #[must_use]
-pub fn show(key: &AccessKey) -> Key {
+pub fn list(tables: &settings::Tables) -> Keys {
+    let keys = settings::key::all(tables).into_iter().map(show).collect();
+    Keys { keys }
+}
+
+fn show(Named { name, key }: Named) -> Key {
     Key {
-        name: key.name.clone(),
+        name,
         may: messages::access::verbs(key.may)
             .map(str::to_owned)
             .collect(),

@@ -35,7 +35,6 @@ mod request;
 pub mod response;
 pub mod routes;
 pub mod sessions;
-pub mod settings;
 pub mod state;
 mod word;
 
@@ -88,6 +87,16 @@ impl Error {
             Self::Unavailable(why) => (ErrorCode::Unavailable, why),
         };
         (code.status(), code, message)
+    }
+}
+
+impl From<settings::Refusal> for Error {
+    fn from(refusal: settings::Refusal) -> Self {
+        match refusal {
+            settings::Refusal::Invalid(why) => Self::Invalid(why),
+            settings::Refusal::NotFound(why) => Self::NotFound(why),
+            settings::Refusal::Refused(why) => Self::Refused(why),
+        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! What the log has: bans and shared objects.
 
 use ledger::Snapshot;
-use ledger::access::Access;
 use ledger::object::Summary;
 use model::{ObjectKind, SlotValue, VhostName};
 
@@ -13,8 +12,10 @@ const VALUE_BYTES_MAX: usize = 4 << 10;
 
 /// The bans that are in force at `now`.
 #[must_use]
-pub fn bans(access: &Access, now: u64) -> Bans {
-    let bans = access.bans().filter(|(_, ban)| ban.until > now);
+pub fn bans(tables: &settings::Tables, now: u64) -> Bans {
+    let bans = tables
+        .rows::<settings::ban::Ban>()
+        .filter(|(_, ban)| ban.until > now);
     let bans = bans.map(|(whom, ban)| Ban {
         name: whom.to_owned(),
         until: ban.until,

@@ -64,6 +64,12 @@ impl<E: Words> From<E> for Word<E> {
     }
 }
 
+impl<E> From<String> for Word<E> {
+    fn from(word: String) -> Self {
+        Self(word.into(), PhantomData)
+    }
+}
+
 impl<E: Words> PartialEq<E> for Word<E> {
     fn eq(&self, variant: &E) -> bool {
         self.0 == variant.word()

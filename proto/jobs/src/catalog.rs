@@ -80,10 +80,10 @@ impl Catalog {
 
     /// The publishes that are renditions of other streams, for the gate.
     #[must_use]
-    pub fn suffixes(rules: &[About]) -> Vec<access::gate::Suffixes> {
+    pub fn suffixes(rules: &[About]) -> Vec<access::channel::Suffixes> {
         let rules = rules.iter().filter(|it| !it.renditions.suffixes.is_empty());
         let suffixes = rules.filter_map(|it| {
-            Some(access::gate::Suffixes {
+            Some(access::channel::Suffixes {
                 of: it.streams.as_str().parse().ok()?,
                 suffixes: it.renditions.suffixes.clone(),
             })

@@ -1,6 +1,5 @@
-//! Keys that operators have issued, and clients that they have banned.
-//!
-//! Edges decide with them; the ledger only keeps them. It reads no clock: the time comes with the entries.
+//! Keys and bans as releases up to 0.4.0 stored them. Old logs and snapshots have them, and the crate `settings` moves them into
+//! the tables. The first transaction freezes this state, so that the move misses nothing.
 
 use std::collections::BTreeMap;
 
@@ -56,6 +55,8 @@ pub enum Change {
         /// Whether those that are connected may stay.
         newcomers_only: bool,
     },
+    /// Removes all keys and bans, which the tables have now.
+    Clear,
 }
 
 /// A key, without its secret.
@@ -113,6 +114,8 @@ pub enum Outcome {
     Unknown,
     /// There are [`KEYS_MAX`] keys.
     Full,
+    /// Keys and bans are moving into the tables, or are there.
+    Frozen,
 }
 
 /// What an entry did.
@@ -147,15 +150,6 @@ pub struct Access {
     bans: BTreeMap<String, Ban>,
 }
 
-/// How a state differs from an earlier one.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Difference<'a> {
-    /// Keys that are new or different.
-    pub set: Vec<(&'a str, &'a Key)>,
-    /// Names of keys that are gone.
-    pub removed: Vec<&'a str>,
-}
-
 impl Access {
     /// The newest entry that changed it, or 0.
     #[must_use]
@@ -179,30 +173,16 @@ impl Access {
         self.bans.iter().map(|(whom, ban)| (whom.as_str(), ban))
     }
 
-    /// How the keys differ from earlier ones. Rows that both share are not compared.
-    #[must_use]
-    pub fn since<'a>(&'a self, earlier: &'a Self) -> Difference<'a> {
-        let mut difference = Difference::default();
-        let mut before = earlier.keys().peekable();
-        for (name, key) in self.keys() {
-            while let Some((gone, _)) = before.next_if(|(old, _)| *old < name) {
-                difference.removed.push(gone);
-            }
-            let old = before.next_if(|(old, _)| *old == name);
-            if !old.is_some_and(|(_, old)| std::ptr::eq(old, key) || old == key) {
-                difference.set.push((name, key));
-            }
+    pub(crate) fn apply(&mut self, entry: &Entry, index: LogIndex, is_frozen: bool) -> Effect {
+        let number = entry.number;
+        if is_frozen && entry.change != Change::Clear {
+            let outcome = Outcome::Frozen;
+            return Effect::Changed { number, outcome };
         }
-        difference.removed.extend(before.map(|(gone, _)| gone));
-        difference
-    }
-
-    pub(crate) fn apply(&mut self, entry: &Entry, index: LogIndex, effects: &mut Vec<Effect>) {
         let outcome = self.change(&entry.change, entry.now, index);
         // An entry without a result marks the state, too: from then on, every origin must know this type.
         self.changed = index;
-        let number = entry.number;
-        effects.push(Effect::Changed { number, outcome });
+        Effect::Changed { number, outcome }
     }
 
     fn change(&mut self, change: &Change, now: u64, index: LogIndex) -> Outcome {
@@ -256,6 +236,7 @@ impl Access {
                     oldest.and_then(|whom| self.bans.remove(&whom));
                 }
             }
+            Change::Clear => (self.keys, self.bans) = Default::default(),
         }
         Outcome::Done
     }
@@ -296,6 +277,7 @@ layout! {
         1 => Rotate { name, hash, former_until },
         2 => Revoke { name },
         3 => Ban { whom, until, newcomers_only },
+        4 => Clear,
     }
     struct Key { hash, may, on, public, issued, until, former, at_once }
     struct Ban { at, until, newcomers_only }
@@ -304,6 +286,7 @@ layout! {
         1 => Exists,
         2 => Unknown,
         3 => Full,
+        4 => Frozen,
     }
     enum Effect {
         9 => Changed { number, outcome },
@@ -328,16 +311,13 @@ mod tests {
     }
 
     fn outcome(access: &mut Access, now: u64, change: Change) -> Outcome {
-        let (index, mut effects) = (LogIndex(access.changed.0 + 1), Vec::new());
+        let index = LogIndex(access.changed.0 + 1);
         let entry = Entry {
             number: 7,
             now,
             change,
         };
-        access.apply(&entry, index, &mut effects);
-        let [Effect::Changed { number: 7, outcome }] = effects[..] else {
-            panic!("{effects:?}");
-        };
+        let Effect::Changed { outcome, .. } = access.apply(&entry, index, false);
         outcome
     }
 
@@ -352,7 +332,6 @@ mod tests {
         assert_eq!(outcome(&mut access, 100, issue(key(1))), Outcome::Done);
         assert_eq!(outcome(&mut access, 100, issue(key(1))), Outcome::Done);
         assert_eq!(outcome(&mut access, 100, issue(key(2))), Outcome::Exists);
-        let before = access.clone();
         let rotate = |former_until| Change::Rotate {
             name: "amy".into(),
             hash: [3; 32],
@@ -366,12 +345,8 @@ mod tests {
             (rotated.hash, rotated.former),
             ([3; 32], Some(([1; 32], 160)))
         );
-        assert_eq!(access.since(&before).set, [("amy", rotated)]);
-        assert_eq!(access.since(&access), Difference::default());
-        let before = access.clone();
         assert_eq!(outcome(&mut access, 100, revoke()), Outcome::Done);
         assert_eq!(outcome(&mut access, 100, revoke()), Outcome::Unknown);
-        assert_eq!(access.since(&before).removed, ["amy"]);
         assert!(!access.is_unused(), "every origin has to know it for good");
     }
 

@@ -24,8 +24,7 @@ pub enum Command {
     },
     /// An origin was removed for good: no stream's media is there.
     OriginRemoved(OriginId),
-    /// An operator changes keys or bans. It may be proposed only if all origins know it, see
-    /// [`KNOWN`].
+    /// A change of the keys or bans from before [transactions](Self::Transaction).
     Access(access::Entry),
     /// An origin changes a row of a table. The first of these may be proposed only if all origins know it.
     Tables(tables::Entry),
@@ -34,6 +33,8 @@ pub enum Command {
     Lease(lease::Entry),
     /// An origin enables operations, which all origins must know, or ends the presence of a lost edge's clients.
     Room(room::Entry),
+    /// An origin changes several rows at once. The first of these may be proposed only if all origins know it.
+    Transaction(tables::Transaction),
 }
 
 /// What this release knows of the log, which origins tell each other. An origin skips entries that it does not know,
@@ -42,7 +43,8 @@ pub enum Command {
 /// * 1: [`Command::Access`]
 /// * 2: [`Command::Tables`], [`Command::Lease`] and [`Request::Fenced`]
 /// * 3: [`Command::Room`] and [`Request::Room`]
-pub const KNOWN: u32 = 3;
+/// * 4: [`Command::Transaction`] and [`access::Change::Clear`]
+pub const KNOWN: u32 = 4;
 
 /// A numbered request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,6 +151,7 @@ layout! {
         5 => Tables(entry),
         6 => Lease(entry),
         7 => Room(entry),
+        8 => Transaction(transaction),
     }
     struct Proposal { session, seq, edge, durable, trace: bytes(TRACE_BYTES_MAX), request }
     enum Request {

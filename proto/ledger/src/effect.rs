@@ -125,7 +125,7 @@ layout! {
     struct Applied { index, trace: bytes(TRACE_BYTES_MAX), effects: several(MESSAGE_BYTES_MAX) }
     enum Effect {
         0 => Answer { to, session, seq, answer },
-        // New types have tags from 12 on.
+        // New types have tags from 13 on.
         _ => Edge(edge::Effect),
         _ => Object(object::Effect),
         _ => Claim(claim::Effect),

@@ -19,7 +19,7 @@ use crate::name::LogName;
 use crate::object::{Event, Events, Objects};
 use crate::room::Rooms;
 use crate::session::{Kept, Place, Sessions};
-use crate::tables::Tables;
+use crate::tables::{Tables, Transactions};
 use crate::{edge, object, room};
 pub use snapshot::Snapshot;
 
@@ -39,6 +39,7 @@ pub struct Ledger {
     tables: Tables,
     leases: Leases,
     rooms: Rooms,
+    transactions: Transactions,
 }
 
 /// The number of rows of each kind.
@@ -110,9 +111,14 @@ impl Ledger {
                 pass_on(&mut effects, |own| self.claims.remove_origin(origin, own));
             }
             Command::Access(entry) => {
-                pass_on(&mut effects, |own| self.access.apply(entry, index, own));
+                let is_frozen = self.transactions.enabled().is_some();
+                effects.push(self.access.apply(entry, index, is_frozen).into());
             }
             Command::Tables(entry) => effects.push(self.tables.apply(entry, index).into()),
+            Command::Transaction(transaction) => {
+                let tables = &mut self.tables;
+                effects.push(self.transactions.apply(transaction, index, tables).into());
+            }
             Command::Lease(entry) => effects.push(self.leases.apply(entry, index).into()),
             Command::Room(entry) => {
                 let mut events = Events::new(index);
@@ -241,7 +247,7 @@ impl Ledger {
             .map(|(key, name)| (key, name.state()))
     }
 
-    /// The keys and bans of operators.
+    /// The keys and bans that have not moved into the tables yet.
     #[must_use]
     pub fn access(&self) -> &Access {
         &self.access
@@ -251,6 +257,12 @@ impl Ledger {
     #[must_use]
     pub const fn tables(&self) -> &Tables {
         &self.tables
+    }
+
+    /// The first transaction. Releases before 0.5.0 cannot follow the log from there on.
+    #[must_use]
+    pub const fn transactions_enabled(&self) -> Option<LogIndex> {
+        self.transactions.enabled()
     }
 
     /// The leases.

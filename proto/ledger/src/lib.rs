@@ -9,11 +9,12 @@
 //! * [`Ledger`] is the state machine. It is deterministic: no clock, no randomness, no order that
 //!   differs from run to run. The same log gives the same [`effect`]s and the same digest on every
 //!   origin.
-//! * [`edge`], [`object`], [`claim`] and [`access`] are the replicated types: edges, shared objects, who
-//!   publishes which stream, and the keys that operators have issued. Each has its requests, answers and effects, their encoding, its state
+//! * [`edge`], [`object`] and [`claim`] are the replicated types: edges, shared objects, and who
+//!   publishes which stream. Each has its requests, answers and effects, their encoding, its state
 //!   and its part of a snapshot. No type imports another or the ledger.
 //! * [`room`] changes objects by operations: increments, appends and presence.
-//! * [`tables`] has rows of settings and jobs, and [`lease`] decides which node does a job.
+//! * [`tables`] has rows of settings and of the catalog, and [`lease`] decides which node does a job. [`access`] has the
+//!   keys and bans of old logs.
 //! * [`Request`], [`Answer`] and [`Effect`] have a variant for each type. [`command`] has the
 //!   entries of the log, and [`effect`] what an applied entry did.
 //! * [`Watchers`](watchers) is the origin's end of the links to edges: it knows which edges are

@@ -119,6 +119,13 @@ pub const ROW_BYTES_MAX: usize = 64 * 1024;
 /// Bytes of all tables in memory: about a million recordings.
 pub const TABLES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
+/// The same limit for transactions. They carry the settings, which have limits of their own, so a full catalog does not keep
+/// an operator from issuing a key or a ban.
+pub const TRANSACTED_BYTES_MAX: usize = 4 * TABLES_BYTES_MAX;
+
+/// Transactions whose outcome is remembered. An origin repeats one for 3 s, and a cluster commits far fewer in that time.
+pub const TRANSACTIONS_KEPT: usize = 4096;
+
 /// Leases in the cluster: one for each running instance of an application.
 pub const LEASES_MAX: usize = 100_000;
 

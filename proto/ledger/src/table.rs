@@ -119,6 +119,18 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         rows.skip(row).map(|(key, value)| (key, value.as_ref()))
     }
 
+    /// A copy with only the chunks whose first and last key `is_wanted` accepts. The copy shares these chunks.
+    pub(crate) fn chunks_where(&self, is_wanted: impl Fn(&K, &K) -> bool) -> Self {
+        let chunks = self.chunks.iter();
+        let chunks = chunks.filter(|rows| is_wanted(&rows[0].0, &rows[rows.len() - 1].0));
+        let chunks: Vec<_> = chunks.cloned().collect();
+        Self {
+            len: chunks.iter().map(|rows| rows.len()).sum(),
+            chunks,
+            ..Self::default()
+        }
+    }
+
     /// All rows in the order of their keys.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         let rows = self.chunks.iter().flat_map(|chunk| chunk.iter());

@@ -2,15 +2,25 @@
 //!
 //! The ledger stores rows as bytes, and changes one only if it still has the version that the writer read. What a row means
 //! is decided outside the ledger, so a new table is one implementation of [`Schema`], and no new kind of entry.
+//! A [`Transaction`] changes several rows at once.
+
+mod copies;
+mod draft;
+mod transaction;
 
 use bytes::Bytes;
 use model::LogIndex;
 
 use crate::codec::pieces::{PieceReader, PieceWriter};
 use crate::codec::{Error, layout};
-use crate::limits::{ROW_BYTES_MAX, TABLES_BYTES_MAX};
+use crate::limits::{COMMAND_BYTES_MAX, ROW_BYTES_MAX, TABLES_BYTES_MAX};
 use crate::outcome::Audience;
 use crate::table::Table;
+
+pub use self::copies::{Difference, Stored};
+pub use self::draft::Draft;
+pub use self::transaction::Transaction;
+pub(crate) use self::transaction::Transactions;
 
 /// The rows of one table.
 ///
@@ -64,9 +74,9 @@ pub struct Versioned<R> {
 /// What became of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The row is written.
+    /// The rows are written.
     Done,
-    /// The row has another version. Read it again.
+    /// A row has another version. Read it again.
     Conflict,
     /// The tables have [`TABLES_BYTES_MAX`] bytes.
     Full,
@@ -82,6 +92,15 @@ pub enum Effect {
         /// The row that it is about.
         path: Option<Path>,
         /// The result.
+        outcome: Outcome,
+    },
+    /// A transaction was applied, or repeated.
+    Transacted {
+        /// The number of the entry.
+        number: u64,
+        /// The rows that this entry has changed. A repetition changes none.
+        paths: Vec<Path>,
+        /// The result of the first entry with this number.
         outcome: Outcome,
     },
 }
@@ -113,6 +132,24 @@ impl Path {
         Self {
             text: format!("{}/{key}", R::TABLE),
         }
+    }
+
+    /// The path with this text: the table, a slash and the key.
+    #[must_use]
+    pub const fn new(text: String) -> Self {
+        Self { text }
+    }
+
+    /// The table, a slash and the key.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// The name of the table.
+    #[must_use]
+    pub fn table(&self) -> &str {
+        self.text.split('/').next().unwrap_or_default()
     }
 
     /// The key, if the row belongs to the table of `R`.
@@ -151,9 +188,32 @@ impl Tables {
 
     /// The rows of a table, in the order of their keys.
     pub fn rows<R: Schema>(&self) -> impl Iterator<Item = (&str, R)> {
-        let rows = self.rows.iter_from(&Path::of::<R>(""));
-        let rows = rows.map_while(|(path, (_, value))| Some((path.key::<R>()?, value)));
-        rows.filter_map(|(key, value)| Some((key, R::decode(&value.bytes)?)))
+        self.rows_below("")
+    }
+
+    /// The rows whose keys begin with `prefix`, in the order of their keys.
+    pub fn rows_below<R: Schema>(
+        &self,
+        prefix: &str,
+    ) -> impl Iterator<Item = (&str, R)> + use<'_, R> {
+        let rows = self.range(Path::of::<R>(prefix));
+        rows.filter_map(|(path, (_, value))| Some((path.key::<R>()?, R::decode(&value.bytes)?)))
+    }
+
+    /// The keys that begin with `prefix`, in order. No row is decoded.
+    pub fn keys<R: Schema>(&self, prefix: &str) -> impl Iterator<Item = &str> + use<'_, R> {
+        let rows = self.range(Path::of::<R>(prefix));
+        rows.filter_map(|(path, _)| path.key::<R>())
+    }
+
+    fn range(&self, prefix: Path) -> impl Iterator<Item = (&Path, &(LogIndex, Value))> {
+        let rows = self.rows.iter_from(&prefix);
+        rows.take_while(move |(path, _)| path.text.starts_with(&prefix.text))
+    }
+
+    fn version(&self, path: &Path) -> LogIndex {
+        let row = self.rows.get(path);
+        row.map_or(LogIndex(0), |(version, _)| *version)
     }
 
     pub(crate) fn apply(&mut self, entry: &Entry, index: LogIndex) -> Effect {
@@ -169,22 +229,37 @@ impl Tables {
     }
 
     fn change(&mut self, write: &Write, index: LogIndex) -> Outcome {
-        let before = self.rows.get(&write.path);
-        if before.map_or(LogIndex(0), |(version, _)| *version) != write.version {
+        if self.version(&write.path) != write.version {
             return Outcome::Conflict;
         }
-        let size = |value: &Value| weight(&write.path, value);
-        let freed = before.map_or(0, |(_, value)| size(value));
-        let bytes = self.bytes - freed + write.value.as_ref().map_or(0, size);
-        if bytes > TABLES_BYTES_MAX {
+        if !self.has_room([(&write.path, &write.value)], TABLES_BYTES_MAX) {
             return Outcome::Full;
         }
-        self.bytes = bytes;
-        match &write.value {
-            Some(value) => self.rows.insert(write.path.clone(), (index, value.clone())),
-            None => self.rows.remove(&write.path),
-        };
+        self.set(&write.path, write.value.clone(), index);
         Outcome::Done
+    }
+
+    /// Changes that free memory always have room.
+    fn has_room<'a>(
+        &self,
+        changes: impl IntoIterator<Item = (&'a Path, &'a Option<Value>)>,
+        limit: usize,
+    ) -> bool {
+        let (mut freed, mut added) = (0, 0);
+        for (path, value) in changes {
+            freed += self.rows.get(path).map_or(0, |(_, it)| weight(path, it));
+            added += value.as_ref().map_or(0, |it| weight(path, it));
+        }
+        added <= freed || self.bytes + added - freed <= limit
+    }
+
+    fn set(&mut self, path: &Path, value: Option<Value>, version: LogIndex) {
+        self.bytes += value.as_ref().map_or(0, |it| weight(path, it));
+        let before = match value {
+            Some(value) => self.rows.insert(path.clone(), (version, value)),
+            None => self.rows.remove(path),
+        };
+        self.bytes -= before.map_or(0, |(_, it)| weight(path, &it));
     }
 
     pub(crate) fn write<E>(&self, out: &mut PieceWriter<'_, E>) -> Result<(), E> {
@@ -225,6 +300,7 @@ layout! {
     }
     enum Effect {
         10 => Written { number, path, outcome },
+        12 => Transacted { number, paths: several(COMMAND_BYTES_MAX), outcome },
     }
 }
 
@@ -233,7 +309,7 @@ mod tests {
     use super::*;
 
     #[derive(Debug, PartialEq, Eq)]
-    struct Text(String);
+    pub(super) struct Text(pub(super) String);
 
     impl Schema for Text {
         const TABLE: &'static str = "texts";
@@ -245,10 +321,16 @@ mod tests {
         }
     }
 
-    fn put(tables: &mut Tables, index: u64, key: &str, read: u64, text: Option<&str>) -> Outcome {
+    pub(super) fn put(
+        tables: &mut Tables,
+        index: u64,
+        key: &str,
+        read: u64,
+        text: Option<&str>,
+    ) -> Outcome {
         let row = text.map(|text| Text(text.to_owned()));
         let write = Some(Write::new(key, LogIndex(read), row.as_ref()));
-        let Effect::Written { outcome, .. } =
+        let (Effect::Written { outcome, .. } | Effect::Transacted { outcome, .. }) =
             tables.apply(&Entry { number: 1, write }, LogIndex(index));
         outcome
     }

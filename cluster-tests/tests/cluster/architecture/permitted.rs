@@ -31,6 +31,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("jobs", &[
         "access", "amf", "flv", "ledger", "media", "model", "problems", "remux", "segment", "srt",
     ]),
+    ("settings", &["access", "amf", "jobs", "ledger", "model", "recording"]),
     ("audience", &["ledger", "model"]),
     // The protocol between edges and origins, and the machines that speak it.
     ("messages", &["media", "model"]),
@@ -39,6 +40,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("reports", &["jobs", "messages", "model", "problems"]),
     ("api", &[
         "access", "amf", "audience", "jobs", "ledger", "messages", "model", "problems", "recording", "reports",
+        "settings",
     ]),
     // Processes. `node` has what they share, and no protocol.
     ("node", &["budget", "model", "problems"]),
@@ -61,12 +63,12 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     ("edge-cluster", &[
         "access", "amf", "api", "client", "edge-config", "edge-observe", "edge-runtime", "fabric", "group",
-        "jobs", "ledger", "model", "node", "node-lease", "problems", "recording", "relay", "rtmfp",
-        "session",
+        "jobs", "ledger", "model", "node", "node-lease", "problems", "recording", "relay", "rtmfp", "session",
+        "settings",
     ]),
     ("edge-access", &[
         "access", "amf", "api", "client", "edge-cluster", "edge-config", "edge-observe", "edge-runtime",
-        "fabric", "ledger", "model", "node", "problems", "relay", "session", "webrtc",
+        "fabric", "ledger", "model", "node", "problems", "relay", "session", "settings", "webrtc",
     ]),
     ("edge-transport", &[
         "access", "client", "edge-cluster", "edge-config", "edge-observe", "edge-runtime", "fabric",
@@ -84,7 +86,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("edge-http", &[
         "access", "amf", "api", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress",
         "edge-observe", "edge-runtime", "edge-transport", "fabric", "flv", "jobs", "media", "model", "node",
-        "node-admin", "recording", "reports", "segment", "webrtc",
+        "node-admin", "recording", "reports", "segment", "settings", "webrtc",
     ]),
     ("edge-session", &[
         "access", "amf", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
@@ -102,30 +104,31 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "access", "api", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
         "edge-ingest", "edge-jobs", "edge-observe", "edge-runtime", "edge-session", "edge-transport",
         "fabric", "jobs", "ledger", "model", "node", "node-admin", "node-allocator", "node-reporter",
-        "problems", "relay", "reports", "rtmfp", "session", "srt",
+        "problems", "relay", "reports", "rtmfp", "session", "settings", "srt",
     ]),
     // The origin.
     ("origin-config", &["access", "fabric", "hub", "ledger", "media", "model", "node", "script"]),
     ("origin-raft", &[
         "access", "consensus", "fabric", "hub", "ledger", "member", "model", "node", "origin-config",
-        "problems",
+        "problems", "settings",
     ]),
     ("origin-recorder", &[
         "access", "api", "fabric", "flv", "hub", "ledger", "media", "model", "node", "origin-config",
-        "origin-raft", "problems", "recording", "script",
+        "origin-raft", "problems", "recording", "script", "settings",
     ]),
     ("origin-apps", &[
         "amf", "api", "client", "fabric", "flv", "group", "ledger", "media", "model", "node", "node-lease",
-        "origin-config", "origin-raft", "origin-recorder", "recording", "script", "session",
+        "origin-config", "origin-raft", "origin-recorder", "recording", "script", "session", "settings",
     ]),
     ("origin-service", &[
         "access", "amf", "api", "fabric", "group", "hub", "jobs", "ledger", "media", "member", "model",
         "node", "node-reporter", "origin-apps", "origin-config", "origin-raft", "origin-recorder", "problems",
-        "recording", "reports", "rtmp", "script", "session",
+        "recording", "reports", "rtmp", "script", "session", "settings",
     ]),
     ("origin-operators", &[
         "access", "api", "audience", "fabric", "hub", "jobs", "ledger", "model", "node", "node-admin",
         "origin-apps", "origin-raft", "origin-recorder", "origin-service", "problems", "recording", "reports",
+        "settings",
     ]),
     ("origin", &[
         "api", "fabric", "flv", "hub", "member", "model", "node", "node-admin", "node-allocator",
@@ -146,8 +149,8 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     // Tests.
     ("netlab", &[]),
     ("sim", &[
-        "amf", "consensus", "flv", "hub", "jobs", "ledger", "media", "member", "messages", "model",
-        "recording", "relay", "segment",
+        "access", "amf", "consensus", "flv", "hub", "jobs", "ledger", "media", "member", "messages", "model",
+        "recording", "relay", "segment", "settings",
     ]),
     ("cluster-tests", &[
         "amf", "client", "consensus", "flv", "ledger", "member", "model", "netlab", "rtmfp", "rtmp",

@@ -1,4 +1,4 @@
-//! Data of an earlier release opens whole, and an update can be taken back.
+//! Data of an earlier release opens whole, and an unfinished update can be taken back.
 //!
 //! `cluster-tests/releases` has data folders that releases have written with [`write_data`]. [`super::rolling`] updates
 //! a cluster under load.
@@ -248,7 +248,7 @@ fn stop(origin: &mut Node) {
 }
 
 #[test]
-fn origins_can_return_to_the_previous_release_during_the_update_and_after_it() {
+fn origins_can_return_to_the_previous_release_until_the_last_one_is_updated() {
     let (earlier, current) = (Launch::earlier(), Launch::default());
     let addrs = ports::free(3);
     let mut origins = [0, 1, 2].map(|number| Node::founding_as(&earlier, number, &addrs, &[]));
@@ -256,23 +256,40 @@ fn origins_can_return_to_the_previous_release_during_the_update_and_after_it() {
     for node in origins.iter().chain([&edge]) {
         until_ok(SOON, || node.readiness());
     }
-    for (updated, session) in [(2, 1), (3, 2)] {
-        for origin in &mut origins[..updated] {
-            replace(origin, &current);
-        }
-        // The updated origins write to their folders, and one of them is the leader.
-        until_ok(SOON, || {
-            let said = command(addrs[0], &["transfer", "origin-0"]);
-            said.status.success().then_some(()).ok_or(said.stderr)
-        });
-        let (value, frames) = (session.to_string(), frames_of(session, SHORT));
-        write_object(&current, edge.addr, &value);
-        record(edge.addr, "show", "record", session);
-        until_ok(SOON, || has_frames(edge.addr, "show", &frames));
-        for origin in &mut origins[..updated] {
-            replace(origin, &earlier);
-        }
-        assert_eq!(read_object(edge.addr), value);
-        until_ok(SOON, || has_frames(edge.addr, "show", &frames));
+    for origin in &mut origins[..2] {
+        replace(origin, &current);
     }
+    // The updated origins write to their folders, and one of them is the leader.
+    until_ok(SOON, || {
+        let said = command(addrs[0], &["transfer", "origin-0"]);
+        said.status.success().then_some(()).ok_or(said.stderr)
+    });
+    write_object(&current, edge.addr, "1");
+    record(edge.addr, "show", "record", 1);
+    let has_data = || {
+        assert_eq!(read_object(edge.addr), "1");
+        until_ok(SOON, || has_frames(edge.addr, "show", &frames_of(1, SHORT)));
+    };
+    has_data();
+    for origin in &mut origins[..2] {
+        replace(origin, &earlier);
+    }
+    has_data();
+
+    for origin in &mut origins {
+        replace(origin, &current);
+    }
+    until("the migrated state is saved", SOON, || {
+        origins[0].process.stderr().contains("snapshot saved")
+    });
+    stop(&mut origins[0]);
+    let refused = origins[0].try_again_as(&earlier).wait(SOON);
+    assert!(
+        refused.stderr.contains("the saved state cannot be read"),
+        "{}",
+        refused.stderr
+    );
+    origins[0].start_again();
+    until_ok(SOON, || origins[0].readiness());
+    has_data();
 }

@@ -202,24 +202,22 @@ fn a_folder_that_the_previous_release_serves_and_the_stored_ones_open_whole() {
     }
 }
 
+/// The previous release would play a channel to everybody that has become private since.
 #[test]
-fn a_server_can_return_to_the_previous_release() {
-    let so = |server: &Server, verb: &str, slot: &str| {
-        let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
-        server.run(&format!("so {verb} {url} board {slot}"))
-    };
+fn the_previous_release_refuses_a_migrated_folder_and_leaves_it_whole() {
     let server = Server::start(Launch::earlier(), tempfile::tempdir().unwrap());
-    server.write("viewer.key", VIEWER_KEY);
-    server.admin("key new viewer --may play,write --on live --key-file viewer.key");
+    server.admin("channel list");
     let server = Server::start(Launch::default(), server.stop());
-    so(&server, "set --persistent", "likes=1");
-    let server = Server::start(Launch::earlier(), server.stop());
-    assert_eq!(so(&server, "get", "likes"), "1\n");
-
-    let server = Server::start(Launch::default(), server.stop());
-    assert_eq!(so(&server, "increment --persistent", "likes"), "2\n");
-    let server = Server::start(Launch::earlier(), server.stop());
-    assert_eq!(so(&server, "increment --persistent", "likes"), "3\n");
+    server.admin("channel set main --private");
+    let folder = server.stop();
+    let refused = serve(&Launch::earlier(), folder.path()).wait(SOON);
+    assert!(
+        refused.stderr.contains("the saved state cannot be read"),
+        "{}",
+        refused.stderr
+    );
+    let server = Server::start(Launch::default(), folder);
+    assert_eq!(server.api().must("GET /channels/main")["private"], true);
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use model::StreamKey;
 use recording::repair::pass::{Before, Listing};
 use recording::{ImportRefusal, ImportStep, Piece, Timeline};
+use settings::{Draft, Refusal};
 use tonic::Status;
 use tracing::info;
 
@@ -19,6 +20,15 @@ const STORES_TIMEOUT: Duration = Duration::from_secs(3);
 impl Repair {
     /// Deletes a recording in the catalog, and then in the stores that answer. Returns how many segments it had.
     pub async fn delete(&self, key: &StreamKey) -> Result<u64, Status> {
+        self.delete_with(key, &|_| Ok(())).await
+    }
+
+    /// Like [`Self::delete`]. The same entry of the Raft log also has what `more` drafts.
+    pub async fn delete_with(
+        &self,
+        key: &StreamKey,
+        more: &(dyn Fn(&mut Draft<'_>) -> Result<(), Refusal> + Sync),
+    ) -> Result<u64, Status> {
         let setup = &self.0.setup;
         setup.raft.until_enabled().await?;
         let before = catalog::read(&setup.raft, key).await?;
@@ -60,7 +70,7 @@ impl Repair {
             None => None,
         };
         let mut segments = 0;
-        let delete = &mut |row: &mut Row| {
+        let delete = &mut |row: &mut Row, draft: &mut Draft<'_>| {
             let is_listed = row.catalog.recording.summary().is_some();
             let found = Timeline::of(&row.catalog, pieces()).entries().len() as u64;
             segments = found.max(is_listed.into());
@@ -70,8 +80,9 @@ impl Repair {
                 row.catalog.adopt(pieces(), false);
                 row.catalog.delete(row.live, open, node::clock::now_ms());
             }
+            more(draft).map_err(origin_raft::settings::refused)
         };
-        catalog::update(&setup.raft, key, delete).await?;
+        catalog::transact(&setup.raft, key, delete).await?;
         if segments > 0 {
             info!(stream = %key, segments, "recording deleted");
             let (this, key) = (self.clone(), key.clone());

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use api::channels::Row as Channel;
 use model::StreamKey;
 use recording::repair::expiry::{self, Answer, Expiry, Step, Stream};
 use recording::repair::schedule::sweep::Depth;
 use recording::repair::{Fault, Schedule};
 use recording::retention;
+use settings::channel::Channel;
 use tonic::Status;
 use tracing::{debug, info};
 
@@ -23,16 +23,17 @@ impl Repair {
     /// The age at which a stream's segments are removed; 0 keeps them. Its channel takes precedence over the configuration.
     pub fn max_age(&self, key: &StreamKey) -> Duration {
         let setup = &self.0.setup;
-        let of_channel = Channel::of(&setup.raft.tables(), key).and_then(|it| it.keep_seconds);
+        let of_channel =
+            Channel::of(&setup.raft.settings(), key).and_then(|it| it.settings.keep_seconds);
         of_channel.map_or(setup.rules.of(key).max_age, Duration::from_secs)
     }
 
     /// Whether [`Self::max_age`] is above 0 for any stream.
     fn has_ages(&self) -> bool {
         let setup = &self.0.setup;
-        let is_limited = |(_, channel): (&str, Channel)| channel.keep_seconds > Some(0);
+        let is_limited = |(_, channel): (&str, Channel)| channel.settings.keep_seconds > Some(0);
         setup.rules.any(|rule| !rule.max_age.is_zero())
-            || setup.raft.tables().rows().any(is_limited)
+            || setup.raft.settings().rows().any(is_limited)
     }
 
     async fn time_of_cluster(&self) -> Option<u64> {

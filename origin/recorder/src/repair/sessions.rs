@@ -6,8 +6,10 @@ use api::Error;
 use api::recordings::incomplete;
 use model::{LogIndex, StreamKey};
 use recording::repair::pass::Before;
-use recording::sessions::{Grouping, Inventory, NoSession, Selector};
+use recording::sessions::{Grouping, Inventory, Marks, NoSession, Selector};
 use recording::{Piece, Timeline};
+use settings::Draft;
+use tonic::Status;
 use tracing::info;
 
 use super::Repair;
@@ -71,18 +73,22 @@ impl Repair {
             pieces: &pieces,
             newest: before.catalog.last,
         });
-        let version = sessions
-            .change(key, &|it| it.apply(&change, stored))
-            .await?;
+        let (name, is_listed) = (key.to_string(), is_all || !is_short(&before, &timeline));
+        let delete = &mut |row: &mut Row, draft: &mut Draft<'_>| {
+            let mut marks: Marks = draft.get(&name).unwrap_or_default();
+            let applied = marks.apply(&change, stored);
+            applied.map_err(|full| Status::resource_exhausted(full.to_string()))?;
+            draft.put(&name, Some(&marks));
+            row.catalog.marks = marks.into();
+            row.catalog.note_deleted(pieces.iter().copied(), is_listed);
+            Ok(())
+        };
+        catalog::transact(raft, key, delete).await?;
+        let version = raft.tables().get::<Marks>(&name).version;
         let segments = session.timeline().entries().len();
         info!(stream = %key, session = session.id().0, segments, "session deleted");
-
-        let is_listed = is_all || !is_short(&before, &timeline);
-        let note = &mut |row: &mut Row| row.catalog.note_deleted(pieces.iter().copied(), is_listed);
-        let noted = catalog::update(raft, key, note).await;
         // The row may lack segments that were stored since the stores were listed.
         self.check(key);
-        noted?;
         let (this, key) = (self.clone(), key.clone());
         let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
         let _ = tokio::time::timeout(REMOVE_TIMEOUT, removing).await;

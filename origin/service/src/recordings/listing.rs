@@ -15,7 +15,7 @@ use super::{Service, refusal};
 use origin_raft::not_enabled;
 use origin_recorder::catalog::{self, Row};
 use origin_recorder::films::Found;
-use origin_recorder::{Age, Order, Problem, Recorder, stream_named};
+use origin_recorder::{Age, Problem, Recorder, stream_named};
 
 /// How long an answer waits for the object store. Edges wait for 2 s, and ask again.
 const STORE_TIMEOUT: Duration = Duration::from_millis(1_500);
@@ -206,7 +206,7 @@ impl Service {
             let rows = tables.rows::<Recording>().filter_map(|(name, row)| {
                 let (summary, key) = (row.summary()?, stream_named(name)?);
                 let is_stopped = || {
-                    tables.get::<Order>(name).row.is_some_and(|it| !it.is_on)
+                    settings::record::of(&tables, &key).is_some_and(|it| !it.is_on)
                         || recorder.sessions().is_stopped(&key, summary.epoch)
                 };
                 Some(RecordingSummary {

@@ -315,5 +315,6 @@ fn issued() -> IssuedKey {
         public: None,
         secrets: vec![(hash("issued"), None)],
         at_once: Some(1),
+        link: None,
     }
 }

@@ -8,35 +8,18 @@ use model::StreamKey;
 use super::grant::{Basis, Terms};
 use super::rules::uptime_at;
 use super::{Caller, Cause, Gate, Knowledge, Now, Refusal, Sharing};
-use crate::channel::{ChannelName, Role};
-use crate::issued::Hash;
-use crate::{Pattern, Verb};
+use crate::Verb;
+use crate::channel::{ChannelName, Suffixes, Visibility, owner};
 
 /// What a gate knows about the channel of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Channel {
     /// The stream has no channel.
     Absent,
-    /// It may have a private one: no origin with a majority has reported the keys yet.
+    /// The stream may have a private channel: no origin with a majority has reported the channels yet.
     Unknown,
-    /// It has this channel.
-    Known {
-        /// The channel's name.
-        name: ChannelName,
-        /// Changes when its texts or its poster have changed.
-        revision: Hash,
-        /// Whether viewers need a link.
-        is_private: bool,
-    },
-}
-
-/// Publishes that are renditions of other streams, and so as private as those.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Suffixes {
-    /// The sources.
-    pub of: Pattern,
-    /// What the names of their renditions end with.
-    pub suffixes: Vec<String>,
+    /// The stream is that of this channel.
+    Known(ChannelName),
 }
 
 /// Who may watch a stream.
@@ -67,25 +50,38 @@ impl Gate {
         let Some(name) = ChannelName::of(stream) else {
             return Channel::Absent;
         };
-        let Some(is_private) = self.own_privacy(name.as_str()) else {
-            return Channel::Unknown;
-        };
-        let key = self.issued.of_channel(name.as_str(), Role::Revision);
-        match key.and_then(|it| it.secrets.first()) {
-            Some(&(revision, _)) => Channel::Known {
-                name,
-                revision,
-                is_private,
-            },
-            None => Channel::Absent,
+        match (self.knowledge, self.channels.contains_key(&name)) {
+            (Knowledge::None, _) | (Knowledge::Unconfirmed, true) => Channel::Unknown,
+            (Knowledge::Confirmed, true) => Channel::Known(name),
+            (_, false) => Channel::Absent,
         }
+    }
+
+    /// Sets the visibility of a channel, or removes the channel for `None`. Returns whether grants must be reviewed.
+    pub fn set_channel(
+        &mut self,
+        name: ChannelName,
+        visibility: Option<Visibility>,
+        now: Now,
+    ) -> bool {
+        self.deleted
+            .retain(|deleted, until| now.uptime < *until && *deleted != name);
+        let before = match visibility {
+            Some(visibility) => self.channels.insert(name.clone(), visibility),
+            None => self.channels.remove(&name),
+        };
+        if (before, visibility) == (Some(Visibility::Private), None) {
+            self.deleted
+                .insert(name, now.uptime + CLOSED_AFTER_DELETION);
+        }
+        before != visibility
     }
 
     /// Whether a secret is that of an operator's preview. This decides nothing: such plays are only left out of the audience.
     #[must_use]
     pub fn is_preview(&self, secret: &str) -> bool {
         let found = self.issued.find(secret);
-        found.is_some_and(|it| Role::is_preview(&it.key.name))
+        found.is_some_and(|it| it.key.link.as_ref().is_some_and(|link| link.is_preview))
     }
 
     /// The cluster has reported which publishes are renditions. Returns whether the list has changed.
@@ -116,33 +112,14 @@ impl Gate {
         })
     }
 
-    /// Keeps a private channel's stream closed for a while if the last change of the keys has deleted the channel.
-    pub fn note_deleted_channels(&mut self, now: Now) {
-        self.deleted.retain(|_, until| now.uptime < *until);
-        for channel in std::mem::take(&mut self.issued.unmarked) {
-            if self.issued.of_channel(&channel, Role::Revision).is_none() {
-                self.deleted
-                    .insert(channel, now.uptime + CLOSED_AFTER_DELETION);
-            }
-        }
-    }
-
-    /// Whether the edge may still have media of a private channel that had this stream. A new channel decides for itself.
+    /// Whether the edge may still have media of a private channel that had this stream.
     fn was_deleted(&self, stream: &StreamKey, now: Now) -> bool {
-        if self.deleted.is_empty() {
-            return false;
-        }
-        let path = stream.path();
-        ChannelName::rest_of(&path).is_some_and(|name| {
-            std::iter::once(name)
-                .chain(self.sources(&path, name))
-                .any(|channel| {
-                    self.deleted
-                        .get(channel)
-                        .is_some_and(|until| now.uptime < *until)
-                        && self.issued.of_channel(channel, Role::Revision).is_none()
-                })
-        })
+        let closed = |name: &str| {
+            let until = self.deleted.get(name)?;
+            (now.uptime < *until).then_some(Visibility::Private)
+        };
+        !self.deleted.is_empty()
+            && owner(&stream.path(), Some(self.known_suffixes()), closed).is_some()
     }
 
     /// Whether a stream is, or may be, private.
@@ -163,9 +140,8 @@ impl Gate {
     ) -> Result<Terms, Refusal> {
         let path = channel.path();
         let presented = caller.keys.iter().filter_map(|key| self.find(key, now));
-        let links = presented.filter(|it| {
-            Role::of(&it.key.name).is_some() && it.allows(Verb::Play, &path, now.unix)
-        });
+        let links =
+            presented.filter(|it| it.key.link.is_some() && it.allows(Verb::Play, &path, now.unix));
         match links.max_by_key(|it| (it.until.is_none(), it.until)) {
             Some(link) => Ok(Terms {
                 basis: Basis::Rules,
@@ -179,52 +155,33 @@ impl Gate {
         }
     }
 
+    /// An origin without a majority may have missed that a channel became private. Such an origin is trusted only about
+    /// streams for which it has no channel, so that those play without a majority.
     fn privacy(&self, stream: &StreamKey) -> Privacy {
         let path = stream.path();
-        let Some(name) = ChannelName::rest_of(&path) else {
+        let found = match self.knowledge {
+            Knowledge::None => owner(&path, Some(self.known_suffixes()), |_| {
+                Some(Visibility::Private)
+            }),
+            Knowledge::Unconfirmed | Knowledge::Confirmed => {
+                let visibility = |name: &str| self.channels.get(name).copied();
+                owner(&path, self.suffixes.as_deref(), visibility)
+            }
+        };
+        let Some(found) = found else {
             return Privacy::Ruled;
         };
-        for channel in std::iter::once(name).chain(self.sources(&path, name)) {
-            match (channel.parse(), self.own_privacy(channel)) {
-                (Err(_), _) | (_, Some(false)) => {}
-                (Ok(_), None) => return Privacy::Unknown,
-                (Ok(channel), Some(true)) => return Privacy::Private(channel),
+        let is_guess = found.is_rendition && self.suffixes.is_none();
+        match (found.visibility, is_guess, self.knowledge) {
+            (Visibility::Public, true, _) | (Visibility::Public, _, Knowledge::Confirmed) => {
+                Privacy::Ruled
             }
-        }
-        // Until the rules for renditions are known, any ending may be a suffix.
-        let mut candidates = ChannelName::candidates(&path);
-        match self.suffixes.is_none() && candidates.any(|it| self.is_marked_private(it)) {
-            true => Privacy::Unknown,
-            false => Privacy::Ruled,
+            (Visibility::Private, false, Knowledge::Confirmed) => Privacy::Private(found.name),
+            _ => Privacy::Unknown,
         }
     }
 
-    /// The names of the channels that a publish may be a rendition of. `name` is the end of `path`.
-    fn sources<'a>(&'a self, path: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
-        self.suffixes.iter().flatten().flat_map(move |rule| {
-            rule.suffixes.iter().filter_map(move |suffix| {
-                let source = path.strip_suffix(suffix.as_str())?;
-                name.strip_suffix(suffix.as_str())
-                    .filter(|_| rule.of.has(source))
-            })
-        })
-    }
-
-    /// Whether a channel with this name is private; `None` if that is unknown.
-    ///
-    /// An origin without a majority may have missed that a channel became private. It is trusted only about streams for which it
-    /// has no channel, so that those play without a majority.
-    fn own_privacy(&self, channel: &str) -> Option<bool> {
-        let is_private = self.is_marked_private(channel);
-        let exists = || is_private || self.issued.of_channel(channel, Role::Revision).is_some();
-        match self.knowledge {
-            Knowledge::Confirmed => Some(is_private),
-            Knowledge::Unconfirmed if !exists() => Some(false),
-            Knowledge::Unconfirmed | Knowledge::None => None,
-        }
-    }
-
-    fn is_marked_private(&self, channel: &str) -> bool {
-        self.issued.of_channel(channel, Role::Private).is_some()
+    fn known_suffixes(&self) -> &[Suffixes] {
+        self.suffixes.as_deref().unwrap_or_default()
     }
 }

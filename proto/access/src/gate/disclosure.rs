@@ -57,7 +57,8 @@ impl Gate {
         // RTMFP clients may have the developer key in place of an application.
         let may_be_developer_key =
             matches!(wanted, Wanted::Connect(it) if it.has_developer_key.is_some());
-        let has_script = self.scripts.iter().all(|all| all.contains(app.as_str()));
+        let has_script = self.scripts.iter().all(|all| all.contains(app.as_str()))
+            || self.deployed.contains(app.as_str());
         Disclosure {
             action,
             peer: (!caller.is_server).then_some(caller.peer),
@@ -99,6 +100,13 @@ impl Gate {
                 .map(|(user, _)| user.clone())
         };
         issued.map(|it| it.key.name.clone()).or_else(user)
+    }
+
+    /// Whether a viewer has presented an operator's preview.
+    #[must_use]
+    pub fn has_preview<A>(&self, grant: &Grant<A>) -> bool {
+        let Asked { caller, wanted } = &grant.granted.asked;
+        wanted.is_play() && caller.keys.iter().any(|key| self.is_preview(key))
     }
 
     /// Whether a name has a key that stands for another name. Nothing is ever published there, and a grant would bring the

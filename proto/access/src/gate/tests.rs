@@ -67,6 +67,7 @@ fn issue(gate: &mut Gate, verb: Verb, until: Option<Duration>) {
         public: None,
         secrets: vec![(hash("issued"), until)],
         at_once: None,
+        link: None,
     });
 }
 

@@ -27,6 +27,7 @@ fn with_issued(may: Verb, public: Option<&str>, until: Option<Duration>) -> Clie
         public: public.map(str::to_owned),
         secrets: Vec::new(),
         at_once: None,
+        link: None,
     };
     let key = std::sync::Arc::new(key);
     Client {

@@ -1,46 +1,20 @@
-//! Posters: which files are accepted, and how the replicated tables hold them.
+//! Posters: which files are accepted.
 //!
 //! Only the header of a file is read. Its kind decides the `Content-Type`, so no browser takes a poster for a document.
 
-use bytes::Bytes;
-use ledger::tables::{Schema, Tables};
-use serde::{Deserialize, Serialize};
+use settings::Tables;
+use settings::channel::{Channel, ChannelName};
+use settings::poster::Poster;
+use settings::upload::Upload;
 
 use crate::response::{self, Base64, ImageKind, PosterFile};
-use crate::{Error, Words as _};
+use crate::{Error, Word, Words as _};
 
 /// Width and height of a poster. A browser needs 64 MiB to show one of this size.
 const SIDE_MAX: u32 = 4_096;
 
-/// Bytes of a chunk. A row of a table has at most 64 KiB.
-const CHUNK_BYTES: usize = 60 << 10;
-
-/// An upload that no row names after this many seconds has failed.
-const UPLOAD_SECONDS: u64 = 600;
-
-/// A poster without its bytes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Poster {
-    /// Differs for each upload: its time and a random number, in hexadecimal digits.
-    pub id: String,
-    /// Its format.
-    #[serde(rename = "type")]
-    pub kind: ImageKind,
-    /// The length of its file.
-    pub bytes: usize,
-    /// In pixels.
-    pub width: u32,
-    /// In pixels.
-    pub height: u32,
-}
-
-/// A part of a poster's file, under `ID/NUMBER`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Chunk(Bytes);
-
-/// A [`Chunk`] that is read without its bytes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ChunkKey;
+/// Bytes of a poster's file.
+pub const BYTES_MAX: usize = 1 << 20;
 
 struct Header {
     kind: ImageKind,
@@ -48,129 +22,65 @@ struct Header {
     height: u32,
 }
 
-impl Poster {
-    /// Bytes of a poster's file.
-    pub const BYTES_MAX: usize = 1 << 20;
-
-    /// Bytes of all posters: a quarter of what the tables hold, which the catalog of recordings needs, too.
-    pub const TOTAL_BYTES_MAX: usize = 64 << 20;
-
-    /// Checks a file that is uploaded at `now`, in seconds since 1970.
-    ///
-    /// # Errors
-    /// It is no PNG, JPEG or WebP image, or is too large.
-    pub fn inspect(file: &[u8], now: u64, random: u64) -> Result<Self, Error> {
-        if file.len() > Self::BYTES_MAX {
-            let why = format!("a poster has at most {} bytes", Self::BYTES_MAX);
-            return Err(Error::Invalid(why));
-        }
-        let header = png(file).or_else(|| jpeg(file)).or_else(|| webp(file));
-        let header = header.filter(|it| it.width > 0 && it.height > 0);
-        let Some(Header {
-            kind,
-            width,
-            height,
-        }) = header
-        else {
-            let why = "a poster is a PNG, JPEG or WebP image, and this file is none, or is cut off";
-            return Err(Error::Invalid(why.to_owned()));
-        };
-        if width.max(height) > SIDE_MAX {
-            return Err(Error::Invalid(format!(
-                "a poster has at most {SIDE_MAX} x {SIDE_MAX} pixels, and this one has {width} x {height}"
-            )));
-        }
-        Ok(Self {
-            id: format!("{now:x}-{random:x}"),
-            kind,
-            bytes: file.len(),
-            width,
-            height,
-        })
+/// Checks a file that is uploaded at `now`, in seconds since 1970.
+///
+/// # Errors
+/// It is no PNG, JPEG or WebP image, or is too large.
+pub fn inspect(file: &[u8], now: u64, random: u64) -> Result<Poster, Error> {
+    if file.len() > BYTES_MAX {
+        let why = format!("a poster has at most {BYTES_MAX} bytes");
+        return Err(Error::Invalid(why));
     }
-
-    /// The keys of its chunks, in order.
-    pub fn keys(&self) -> impl Iterator<Item = String> {
-        (0..self.bytes.div_ceil(CHUNK_BYTES)).map(|number| format!("{}/{number}", self.id))
+    let header = png(file).or_else(|| jpeg(file)).or_else(|| webp(file));
+    let header = header.filter(|it| it.width > 0 && it.height > 0);
+    let Some(Header {
+        kind,
+        width,
+        height,
+    }) = header
+    else {
+        let why = "a poster is a PNG, JPEG or WebP image, and this file is none, or is cut off";
+        return Err(Error::Invalid(why.to_owned()));
+    };
+    if width.max(height) > SIDE_MAX {
+        return Err(Error::Invalid(format!(
+            "a poster has at most {SIDE_MAX} x {SIDE_MAX} pixels, and this one has {width} x {height}"
+        )));
     }
+    let Upload { id, bytes } = Upload::new(file.len(), now, random);
+    Ok(Poster {
+        id,
+        media_type: kind.word().to_owned(),
+        bytes,
+        width,
+        height,
+    })
+}
 
-    /// Its file as rows.
-    pub fn chunks(&self, file: &Bytes) -> impl Iterator<Item = (String, Chunk)> {
-        let chunks = file.chunks(CHUNK_BYTES);
-        self.keys().zip(chunks.map(|it| Chunk(file.slice_ref(it))))
+/// A poster in a response.
+#[must_use]
+pub fn show(poster: &Poster) -> response::Poster {
+    response::Poster {
+        id: poster.id.clone(),
+        kind: Word::from(poster.media_type.clone()),
+        bytes: poster.bytes,
+        width: poster.width,
+        height: poster.height,
     }
+}
 
-    /// The `Content-Type` of its file.
-    #[must_use]
-    pub fn media_type(&self) -> &'static str {
-        self.kind.word()
-    }
-
-    /// The poster in a response.
-    #[must_use]
-    pub fn show(&self) -> response::Poster {
-        response::Poster {
-            id: self.id.clone(),
-            kind: self.kind.into(),
-            bytes: self.bytes,
-            width: self.width,
-            height: self.height,
-        }
-    }
-
-    /// The response with its file; `None` if a chunk is missing.
-    #[must_use]
-    pub fn show_with_file(&self, tables: &Tables) -> Option<PosterFile> {
-        let chunks = self
-            .keys()
-            .map(|key| Some(tables.get::<Chunk>(&key).row?.0));
+/// The poster of a channel with its file.
+///
+/// # Errors
+/// The channel has no poster.
+pub fn file(tables: &Tables, name: &ChannelName, row: &Channel) -> Result<PosterFile, Error> {
+    let with_file = row.poster.as_ref().and_then(|poster| {
         Some(PosterFile {
-            poster: self.show(),
-            data: Base64(chunks.collect::<Option<Vec<_>>>()?.concat()),
+            poster: show(poster),
+            data: Base64(poster.upload().read(tables)?),
         })
-    }
-}
-
-impl ChunkKey {
-    /// The keys of the chunks that failed uploads and replacements have left. An upload may be in progress at another origin, so
-    /// recent chunks stay.
-    #[must_use]
-    pub fn abandoned(tables: &Tables, now: u64) -> Vec<String> {
-        let posters = tables.rows::<super::Row>().filter_map(|(_, it)| it.poster);
-        let used: std::collections::BTreeSet<_> = posters.map(|it| it.id).collect();
-        let is_abandoned = |key: &&str| {
-            let id = key.split('/').next().unwrap_or_default();
-            let uploaded = u64::from_str_radix(id.split('-').next().unwrap_or_default(), 16);
-            !used.contains(id) && uploaded.is_ok_and(|at| now.saturating_sub(at) > UPLOAD_SECONDS)
-        };
-        let keys = tables.rows::<Self>().map(|(key, _)| key);
-        keys.filter(is_abandoned).map(str::to_owned).collect()
-    }
-}
-
-impl Schema for Chunk {
-    const TABLE: &'static str = "channel-posters";
-
-    fn encode(&self) -> Bytes {
-        // A copy, so that the row does not keep the request's buffer.
-        Bytes::copy_from_slice(&self.0)
-    }
-
-    fn decode(bytes: &[u8]) -> Option<Self> {
-        Some(Self(Bytes::copy_from_slice(bytes)))
-    }
-}
-
-impl Schema for ChunkKey {
-    const TABLE: &'static str = Chunk::TABLE;
-
-    fn encode(&self) -> Bytes {
-        Bytes::new()
-    }
-
-    fn decode(_: &[u8]) -> Option<Self> {
-        Some(Self)
-    }
+    });
+    with_file.ok_or_else(|| Error::NotFound(format!("{name} has no poster")))
 }
 
 fn big_endian(bytes: &[u8]) -> u32 {
@@ -273,9 +183,9 @@ mod tests {
     #[test]
     fn the_kind_and_the_size_are_read_from_the_file() {
         for (kind, file) in FILES {
-            let poster = Poster::inspect(file, 1, 2).unwrap();
-            assert_eq!((poster.kind, poster.width, poster.height), (kind, 48, 32));
-            assert_eq!(serde_json::to_value(kind).unwrap(), poster.media_type());
+            let poster = inspect(file, 1, 2).unwrap();
+            assert_eq!((poster.width, poster.height), (48, 32));
+            assert_eq!(poster.media_type, kind.word());
         }
     }
 
@@ -284,7 +194,7 @@ mod tests {
         for (kind, file) in FILES {
             // The checksum of a PNG's last chunk has no content.
             for length in 0..file.len() - 4 {
-                let poster = Poster::inspect(&file[..length], 1, 2);
+                let poster = inspect(&file[..length], 1, 2);
                 assert!(poster.is_err(), "{length} bytes of {kind:?}");
             }
         }
@@ -294,7 +204,7 @@ mod tests {
     fn documents_and_large_images_are_refused() {
         let mut wide = FILES[0].1.to_vec();
         wide[16..20].copy_from_slice(&4_097_u32.to_be_bytes());
-        let long = [FILES[0].1, &vec![0; Poster::BYTES_MAX]].concat();
+        let long = [FILES[0].1, &vec![0; BYTES_MAX]].concat();
         for (file, cause) in [
             (
                 &b"<svg xmlns='http://www.w3.org/2000/svg' onload='alert(1)'/>"[..],
@@ -307,7 +217,7 @@ mod tests {
             (&wide, "4097 x 32"),
             (&long, "1048576 bytes"),
         ] {
-            let (status, _, message) = Poster::inspect(file, 1, 2).unwrap_err().into_parts();
+            let (status, _, message) = inspect(file, 1, 2).unwrap_err().into_parts();
             assert!(status == 400 && message.contains(cause), "{message}");
         }
     }

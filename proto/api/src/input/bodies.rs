@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
 use super::{Choice, Number, OwnSecret, Seconds, Text, Texts, Verbs};
-use crate::settings::line;
 use crate::word::words;
+use settings::channel::line;
 
 /// A body that must be absent or `{}`.
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,6 +2,7 @@
 
 use access::channel::ChannelName;
 use jobs::Kind;
+use settings::channel::Changes;
 
 use super::invalid;
 use super::rules::definition;
@@ -9,7 +10,6 @@ use crate::channels::{ChannelRequest, Preset};
 use crate::input::{
     NewChannel, NewDestination, NewLink, PushOptions, RuleOptions, Text, Transcode,
 };
-use crate::settings::Changes;
 use crate::{Error, Request};
 
 pub(crate) fn create((channel, changes): (NewChannel, Changes)) -> Result<Request, Error> {

@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 
-use access::channel::Role;
 use model::Secret;
 
 use super::{invalid, stream, text};
@@ -42,7 +41,7 @@ pub(crate) fn kick(target: KickTarget) -> Result<Request, Error> {
 }
 
 pub(crate) fn issue(key: input::NewKey) -> Result<Request, Error> {
-    if Role::of(&key.name.0).is_some() {
+    if key.name.0.contains(':') {
         return Err(invalid("name: expected one without a colon"));
     }
     Ok(Request::ChangeKey(KeyChange::Issue(NewKey {
@@ -74,9 +73,9 @@ pub(crate) fn revoke(name: String) -> Result<Request, Error> {
 
 fn changeable(name: String) -> Result<String, Error> {
     let why = "this key belongs to a channel, and is changed there";
-    match Role::of(&name) {
-        Some(_) => Err(Error::Refused(why.to_owned())),
-        None => Ok(name),
+    match name.contains(':') {
+        true => Err(Error::Refused(why.to_owned())),
+        false => Ok(name),
     }
 }
 

@@ -4,8 +4,8 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::input::{FileQuery, OriginQuery, StateQuery, StoredSegmentsQuery};
-use crate::settings::Changes;
 use crate::{ApiCall, Route as _, routes};
+use settings::channel::Changes;
 
 fn parse(request: &str) -> Result<Request, Error> {
     let mut words = request.splitn(3, ' ');

@@ -4,8 +4,8 @@ use ::problems::OnAir;
 use serde::{Deserialize, Serialize};
 
 use super::{Base64, Paging, Problems, Rule, Stream};
-use crate::settings::Settings;
 use crate::word::{Word, words};
+use settings::channel::Settings;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -28,6 +28,8 @@ pub struct ChannelSummary {
     pub created: u64,
     #[serde(flatten)]
     pub settings: Settings,
+    /// Broadcasts are recorded.
+    pub record: bool,
     pub poster: Option<Poster>,
     /// Something is on air, which may be the fallback: see `source`.
     pub live: bool,
@@ -137,18 +139,29 @@ pub struct Poster {
     pub height: u32,
 }
 
-/// The formats of posters. None of them can carry script.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum ImageKind {
-    #[serde(rename = "image/png")]
-    Png,
-    #[serde(rename = "image/jpeg")]
-    Jpeg,
-    #[serde(rename = "image/webp")]
-    Webp,
+words! {
+    /// The formats of posters. None of them can carry script.
+    pub enum ImageKind { Png = "image/png", Jpeg = "image/jpeg", Webp = "image/webp" }
 }
 
-words!(impl ImageKind { Png = "image/png", Jpeg = "image/jpeg", Webp = "image/webp" });
+/// What viewers are shown of a channel.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Card {
+    /// One line.
+    pub title: String,
+    /// Several lines.
+    pub description: String,
+    /// Shown while nobody publishes.
+    pub off_air_text: String,
+    /// Null if the channel has none.
+    pub poster: Option<Poster>,
+    /// The page plays by WebRTC.
+    pub low_latency: bool,
+    /// Changes with the other fields.
+    pub revision: String,
+}
 
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

@@ -19,14 +19,14 @@ use super::{
     BODY_MAX, Entry, FILES_MAX, Method, Route, SEGMENT_MAX, first, parameters, routes, write_call,
 };
 use crate::call::json_of;
-use crate::channels::{Card, ChannelRequest, Poster};
+use crate::channels::{ChannelRequest, poster};
 use crate::input::fields::{read_body, read_query, write_body, write_query};
 use crate::input::*;
 use crate::request::{audience, backup, channels, keys, optional_stream, recordings, rules};
 use crate::response::{self, Done};
 use crate::sessions::SessionRequest;
-use crate::settings::Changes;
 use crate::{ApiCall, Error, Import, Request, request};
+use settings::channel::Changes;
 
 routes! {
     /// Totals of the cluster
@@ -147,7 +147,7 @@ routes! {
         => |it| Ok(Request::Channel(it.name, ChannelRequest::Delete { with_recording: it.query.delete_recording }));
 
     /// What viewers are shown of a channel
-    GET "/channels/{name}/card" GetChannelCard { path(name: ChannelName) } -> Card
+    GET "/channels/{name}/card" GetChannelCard { path(name: ChannelName) } -> response::Card
         => |it| Ok(Request::Channel(it.name, ChannelRequest::Card));
 
     /// Replace the stream key
@@ -161,7 +161,7 @@ routes! {
     /// Set the poster
     ///
     /// A PNG, JPEG or WebP file of at most 1 MiB and 4096 x 4096 pixels.
-    PUT "/channels/{name}/poster" SetChannelPoster { path(name: ChannelName) file(max = Poster::BYTES_MAX) } -> response::Poster
+    PUT "/channels/{name}/poster" SetChannelPoster { path(name: ChannelName) file(max = poster::BYTES_MAX) } -> response::Poster
         => |it| Ok(Request::Channel(it.name, ChannelRequest::SetPoster));
 
     /// Remove the poster

@@ -51,6 +51,7 @@ impl<'a> Input<'a> {
                 Command::LockExpired { key, token }
             }
             2 if who & 0x80 != 0 => Command::Access(self.access(who)),
+            2 if who & 0x68 == 0x68 => Command::Transaction(self.transaction(who, ledger)),
             2 if who & 0x60 == 0x60 => Command::Tables(self.row(who, ledger)),
             2 if who & 0x60 == 0x40 => Command::Lease(self.lease(who, ledger)),
             2 => Command::OriginRemoved(self.origin()),
@@ -61,6 +62,25 @@ impl<'a> Input<'a> {
                 self.propose(session, life, who & 8 != 0, request, ledger)
             }
         })
+    }
+
+    /// A draft of the empty tables is usually outdated, and the few numbers repeat.
+    fn transaction(&mut self, who: u8, ledger: &Ledger) -> tables::Transaction {
+        let (empty, shape) = (tables::Tables::default(), self.byte());
+        let mut draft = tables::Draft::new(if who & 1 == 0 {
+            ledger.tables()
+        } else {
+            &empty
+        });
+        if who & 2 != 0 {
+            draft.depend_on::<Byte>("row");
+        }
+        for row in 0..shape % 4 {
+            let value = self.byte();
+            let byte = (!value.is_multiple_of(3)).then_some(Byte(value));
+            draft.put(&format!("row{row}"), byte.as_ref());
+        }
+        draft.finish().unwrap().numbered(u64::from(shape >> 4))
     }
 
     fn row(&mut self, who: u8, ledger: &Ledger) -> tables::Entry {

@@ -24,7 +24,7 @@ use crate::object::{self, Objects};
 use crate::room::{self, Rooms};
 use crate::session::{Session, Sessions};
 use crate::table::Table;
-use crate::tables::Tables;
+use crate::tables::{Tables, Transactions};
 
 /// Ends a state.
 ///
@@ -44,6 +44,9 @@ const LEASES: u8 = 3;
 /// Begins the state of operations.
 const ROOMS: u8 = 4;
 
+/// Begins the outcomes of the recent transactions.
+const TRANSACTIONS: u8 = 5;
+
 /// The state as of one entry. See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Snapshot {
@@ -57,6 +60,7 @@ pub struct Snapshot {
     tables: Tables,
     leases: Leases,
     rooms: room::Saved,
+    transactions: Transactions,
 }
 
 impl Snapshot {
@@ -89,8 +93,24 @@ impl Snapshot {
             out.byte(ROOMS);
             self.rooms.write(&mut out)?;
         }
+        if self.transactions.enabled().is_some() {
+            out.byte(TRANSACTIONS);
+            self.transactions.write(&mut out)?;
+        }
         out.byte(END);
         out.flush()
+    }
+
+    /// See [`Ledger::tables`].
+    #[must_use]
+    pub const fn tables(&self) -> &Tables {
+        &self.tables
+    }
+
+    /// See [`Ledger::access`].
+    #[must_use]
+    pub const fn access(&self) -> &Access {
+        &self.access
     }
 
     /// The shared objects, in no certain order.
@@ -166,6 +186,10 @@ impl Snapshot {
             read.rooms = room::Saved::read(&mut from)?;
             tag = from.byte()?;
         }
+        if tag == TRANSACTIONS {
+            read.transactions = Transactions::read(&mut from)?;
+            tag = from.byte()?;
+        }
         if tag != END {
             return Err(Error::Tag { of: "state", tag });
         }
@@ -190,6 +214,7 @@ impl Ledger {
             tables: self.tables.clone(),
             leases: self.leases.clone(),
             rooms: self.rooms.save(),
+            transactions: self.transactions.clone(),
         }
     }
 
@@ -248,6 +273,7 @@ impl Ledger {
             access: read.access,
             tables: read.tables,
             leases: read.leases,
+            transactions: read.transactions,
             rooms: Rooms::restored(read.rooms, |life| edges.get(life).is_some()),
             edges,
             sessions,

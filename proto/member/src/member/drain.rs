@@ -151,7 +151,12 @@ impl Member {
 
     pub(super) fn apply(&mut self, index: LogIndex, term: u64, command: &Command, bytes: usize) {
         let applied = self.ledger.apply(index, command);
-        if [self.ledger.tables().enabled(), self.ledger.rooms_enabled()].contains(&Some(index)) {
+        let enabling = [
+            self.ledger.tables().enabled(),
+            self.ledger.rooms_enabled(),
+            self.ledger.transactions_enabled(),
+        ];
+        if enabling.contains(&Some(index)) {
             // An earlier release would skip the new entries silently, but it refuses a snapshot with their state.
             self.since_saved.0 = self.setup.snapshot_entries.saturating_sub(1);
         }

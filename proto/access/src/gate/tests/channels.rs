@@ -1,29 +1,34 @@
 //! Private channels.
 
 use super::*;
-use crate::channel::Role;
+use crate::channel::{Suffixes, Visibility};
+use crate::issued::LinkTo;
 
-/// Returns whether grants must be reviewed. The secret of a link or a preview is its ID.
-fn mark(gate: &mut Gate, channel: &str, role: Role<'_>, until: Option<Duration>) -> bool {
-    let secret = match role {
-        Role::Link(id) | Role::Preview(id) => hash(id),
-        Role::Revision | Role::Private => Default::default(),
-    };
+/// Adds a link whose name is also its secret. A link named `preview` is a preview.
+fn link(gate: &mut Gate, channel: &str, name: &str, until: Option<Duration>) {
     gate.issued().insert(IssuedKey {
-        name: role.key_name(channel),
+        name: name.to_owned(),
         may: vec![Verb::Play],
         on: format!("live/{channel}").parse().unwrap(),
         public: None,
-        secrets: vec![(secret, until)],
+        secrets: vec![(hash(name), until)],
         at_once: None,
-    })
+        link: Some(LinkTo {
+            channel: channel.parse().unwrap(),
+            is_preview: name == "preview",
+        }),
+    });
+}
+
+/// Changes the channel `a`. Returns whether grants must be reviewed.
+fn set(gate: &mut Gate, visibility: Option<Visibility>) -> bool {
+    gate.set_channel("a".parse().unwrap(), visibility, at(0))
 }
 
 /// The private channel `a` with the link `link`.
 fn private(mut gate: Gate) -> Gate {
-    for role in [Role::Revision, Role::Private, Role::Link("link")] {
-        mark(&mut gate, "a", role, None);
-    }
+    set(&mut gate, Some(Visibility::Private));
+    link(&mut gate, "a", "link", None);
     gate
 }
 
@@ -65,8 +70,8 @@ fn only_its_links_and_previews_open_a_private_channel() {
         ] {
             let mut gate = private(running(policy.clone()));
             issue(&mut gate, Verb::Play, None);
-            mark(&mut gate, "a", Role::Preview("preview"), None);
-            mark(&mut gate, "b", Role::Link("other"), None);
+            link(&mut gate, "a", "preview", None);
+            link(&mut gate, "b", "other", None);
             assert_eq!(plays(&mut gate, path, query), expected, "{path}?{query}");
         }
     }
@@ -89,17 +94,17 @@ fn a_link_opens_no_other_stream() {
 #[test]
 fn a_play_ends_with_its_link_and_when_the_channel_becomes_private() {
     let mut gate = running(Policy::default());
-    mark(&mut gate, "a", Role::Link("link"), None);
-    mark(&mut gate, "a", Role::Link("brief"), Some(at(9_000).unix));
+    link(&mut gate, "a", "link", None);
+    link(&mut gate, "a", "brief", Some(at(9_000).unix));
     let [mut stranger, mut invited, mut brief] =
         ["", "key=link", "key=brief"].map(|it| granted(gate.admit(play(FAR, it), at(0))));
-    assert!(mark(&mut gate, "a", Role::Private, None));
+    assert!(set(&mut gate, Some(Visibility::Private)));
     assert!(gate.review(&mut stranger, at(1)).is_err());
     assert!(gate.review(&mut invited, at(1)).is_ok() && !invited.is_unconditional());
     assert!(gate.review(&mut brief, at(1)).is_ok());
     assert_eq!(brief.review_at(), Some(at(9_000).uptime));
     assert!(gate.review(&mut brief, at(9_000)).is_err());
-    gate.issued().revoke(&Role::Link("link").key_name("a"));
+    gate.issued().revoke("link");
     assert!(gate.review(&mut invited, at(9_000)).is_err());
 }
 
@@ -128,7 +133,7 @@ fn a_new_edge_plays_no_channel_before_a_majority_has_confirmed_the_keys() {
     gate.learn_scripts(BTreeSet::new());
     assert_eq!(plays(&mut gate, "live/b", ""), "wait 7000");
     assert_eq!(plays(&mut gate, "vod/b", ""), "granted");
-    mark(&mut gate, "a", Role::Revision, None);
+    set(&mut gate, Some(Visibility::Public));
     gate.learn_keys(Knowledge::Unconfirmed);
     assert_eq!(plays(&mut gate, "live/b", ""), "granted");
     assert_eq!(gate.channel(&stream("live/a")), Channel::Unknown);
@@ -154,22 +159,15 @@ fn a_publish_that_is_a_rendition_is_as_private_as_its_source() {
 
 #[test]
 fn a_deleted_private_channel_stays_closed_while_the_edge_may_have_its_media() {
-    let without = |roles: &[Role<'_>]| {
-        let mut gate = private(running(Policy::default()));
-        for role in roles {
-            gate.issued().revoke(&role.key_name("a"));
-            gate.note_deleted_channels(at(0));
-        }
-        gate
-    };
-    assert_eq!(
-        plays(&mut without(&[Role::Private]), "live/a", ""),
-        "granted"
-    );
-    let mut gate = without(&[Role::Revision, Role::Private]);
+    let mut gate = private(running(Policy::default()));
+    set(&mut gate, Some(Visibility::Public));
+    set(&mut gate, None);
+    assert_eq!(plays(&mut gate, "live/a", ""), "granted");
+    let mut gate = private(running(Policy::default()));
+    set(&mut gate, None);
     assert_eq!(plays(&mut gate, "live/a", ""), "Denied");
     let later = gate.admit(Request::play(caller(FAR, ""), stream("live/a")), at(61_000));
     assert_eq!(word(&later), "granted");
-    mark(&mut gate, "a", Role::Revision, None);
+    set(&mut gate, Some(Visibility::Public));
     assert_eq!(plays(&mut gate, "live/a", ""), "granted");
 }

@@ -1,6 +1,6 @@
-//! The plain settings of a channel: as responses show them, and as requests change them.
+//! The plain settings of a channel: as its row has them and responses show them, and as requests change them.
 //!
-//! The doc comments of the fields are descriptions in the OpenAPI document. This module uses nothing else of its crate.
+//! The doc comments of the fields are descriptions in the OpenAPI document. A new field needs a default, because stored rows lack it.
 
 use recording::sessions::Title;
 use serde::de::Error as _;
@@ -15,7 +15,7 @@ const OFF_AIR_TEXT_MAX: usize = 500;
 
 /// The settings of a channel.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Settings {
     /// One line.
@@ -28,31 +28,29 @@ pub struct Settings {
     pub private: bool,
     /// The page plays by WebRTC.
     pub low_latency: bool,
-    /// Broadcasts are recorded.
-    pub record: bool,
     /// The age at which recording segments are removed. 0 keeps them; null leaves it to the configuration.
     pub keep_seconds: Option<u64>,
 }
 
 /// A setting that is absent stays as it is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(extend("example" = {"private": true})))]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[cfg_attr(feature = "schema", schemars(extend("example" = {"private": true})))]
 #[serde(default)]
 pub struct Changes {
     /// One line of at most 200 characters.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "line")]
-    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
     pub title: Option<String>,
     /// At most 2,000 characters.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "lines::<_, DESCRIPTION_MAX>")]
-    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
     pub description: Option<String>,
     /// Shown while nobody publishes. At most 500 characters.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "lines::<_, OFF_AIR_TEXT_MAX>")]
-    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
     pub off_air_text: Option<String>,
     /// Viewers need a link.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,8 +63,24 @@ pub struct Changes {
     pub record: Option<bool>,
     /// The age at which recording segments are removed. 0 keeps them; null leaves it to the configuration.
     #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "seconds")]
-    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    #[cfg_attr(feature = "schema", schemars(extend("nullable" = true)))]
     pub keep_seconds: Option<Option<u32>>,
+}
+
+impl Changes {
+    /// The settings with these changes. `record` is a [command](crate::record), and no plain setting.
+    #[must_use]
+    pub fn apply(&self, old: Settings) -> Settings {
+        let new = self.clone();
+        Settings {
+            title: new.title.unwrap_or(old.title),
+            description: new.description.unwrap_or(old.description),
+            off_air_text: new.off_air_text.unwrap_or(old.off_air_text),
+            private: new.private.unwrap_or(old.private),
+            low_latency: new.low_latency.unwrap_or(old.low_latency),
+            keep_seconds: (new.keep_seconds).map_or(old.keep_seconds, |it| it.map(u64::from)),
+        }
+    }
 }
 
 /// Reads a field with one line of text. `null` is the empty text.

@@ -1,0 +1,116 @@
+//! Deletes a channel, unless its media would become public or expire.
+
+use api::Error;
+use api::live::check_confirmed;
+use model::StreamKey;
+use parking_lot::Mutex;
+use settings::channel::{Channel, ChannelName};
+use settings::request::{self, Change, Changed};
+
+use super::super::running::{CHANGE_TIMEOUT, Running, decided};
+
+impl Running {
+    pub(super) async fn delete_channel(
+        &self,
+        name: &ChannelName,
+        row: Channel,
+        with_recording: bool,
+    ) -> Result<(), Error> {
+        if row.settings.private {
+            self.check_nothing_opens(name, with_recording).await?;
+        }
+        if !with_recording {
+            self.check_nothing_expires(name, &row).await?;
+        }
+        let change = Change::Delete {
+            checked: row.settings,
+        };
+        if !with_recording {
+            return check_confirmed(&self.change_channel(name, &change).await?.unconfirmed);
+        }
+        let (stream, now_ms) = (name.stream(), node::clock::now_ms());
+        let was_live = self.is_published(&stream).await?;
+        let changed = Mutex::new(Changed::default());
+        let delete_channel = |draft: &mut settings::Draft<'_>| {
+            *changed.lock() = request::change(draft, name, &change, now_ms)?;
+            Ok(())
+        };
+        let repair = self.recordings.recorder().repair();
+        decided(
+            2 * CHANGE_TIMEOUT,
+            repair.delete_with(&stream, &delete_channel),
+        )
+        .await?;
+        let stored = self
+            .await_effects(name, &change, changed.into_inner())
+            .await;
+        // An encoder is recorded until its edge has learned that the key is revoked.
+        if was_live {
+            absent_is_none(self.delete_recording(&stream).await)?;
+        }
+        check_confirmed(&stored.unconfirmed)
+    }
+
+    /// Without its channel, a stream and its recording are as open as the access rules make them.
+    async fn check_nothing_opens(
+        &self,
+        name: &ChannelName,
+        with_recording: bool,
+    ) -> Result<(), Error> {
+        let (stream, path) = (name.stream(), name.path());
+        if self.is_published(&stream).await? {
+            return Err(Error::Refused(format!(
+                "{name} is private and on air: end the broadcast first, also its fallback (`selvage kick {path}`), or make the channel public"
+            )));
+        }
+        if !with_recording && self.has_recording(&stream).await? {
+            return Err(Error::Refused(format!(
+                "{name} is private and has a recording, which everybody could play afterwards: \
+                 delete the recording with the channel, or make the channel public first"
+            )));
+        }
+        for rendition in self.jobs.published_renditions(name).await {
+            if self.is_published(&rendition).await? || self.has_recording(&rendition).await? {
+                return Err(Error::Refused(format!(
+                    "{name} is private, and everybody could play its rendition {} afterwards: \
+                     end that publish and delete its recording, or make the channel public first",
+                    rendition.path()
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Without its channel, a recording is kept only for `record.max_age`.
+    async fn check_nothing_expires(&self, name: &ChannelName, row: &Channel) -> Result<(), Error> {
+        let stream = name.stream();
+        let configured = self.recordings.recorder().configured_max_age(&stream);
+        let is_longer = |kept: u64| kept == 0 || kept > configured.as_secs();
+        if !configured.is_zero()
+            && row.settings.keep_seconds.is_some_and(is_longer)
+            && self.has_recording(&stream).await?
+        {
+            return Err(Error::Refused(format!(
+                "{name} keeps its recording for longer than record.max_age, which would remove the older part afterwards: \
+                 set the channel's time for recordings to the default first, or delete the recording with the channel"
+            )));
+        }
+        Ok(())
+    }
+
+    async fn is_published(&self, stream: &StreamKey) -> Result<bool, Error> {
+        let (published, path) = (self.raft.streams(usize::MAX).await?, stream.path());
+        Ok(published.iter().any(|(key, _)| key.is_called(&path)))
+    }
+
+    async fn has_recording(&self, stream: &StreamKey) -> Result<bool, Error> {
+        Ok(absent_is_none(self.recording(stream).await)?.is_some())
+    }
+}
+
+fn absent_is_none<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
+    match result {
+        Err(Error::NotFound(_)) => Ok(None),
+        result => result.map(Some),
+    }
+}

@@ -1,0 +1,148 @@
+//! Sends the followed tables to edges. [`settings::follow`] decides what the messages contain.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fabric::GRPC_MESSAGE_MAX;
+use fabric::v1::settings_server::{self, SettingsServer};
+use fabric::v1::{SettingsRow, SettingsRows, SettingsWanted};
+use model::LogIndex;
+use settings::Tables;
+use settings::follow::{self, FOLLOWED};
+use tokio::sync::{mpsc, watch};
+use tokio_stream::Stream;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::slots::Slots;
+use origin_config::limits::Limits;
+use origin_raft::{Leadership, RaftHandle, unix_seconds};
+
+/// Messages that wait for an edge. The next change is computed when the edge has taken the previous one.
+const MESSAGES_AHEAD: usize = 2;
+
+/// How long the first message waits for a read barrier. An origin that is cut off knows by then that it may be behind.
+const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The settings service. Clones are the same.
+#[derive(Clone)]
+pub struct Service {
+    raft: RaftHandle,
+    lead: watch::Receiver<Leadership>,
+    slots: Slots,
+}
+
+/// What an edge is told about the origin, beside the rows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct Flags {
+    pub(super) is_behind: bool,
+    pub(super) is_read_only: bool,
+}
+
+/// Makes the messages that bring an edge from one copy, or from none, to another.
+pub(super) type Encode<M> = fn(Option<&Tables>, &Tables, Flags) -> Vec<M>;
+
+pub(super) type Messages<M> = Pin<Box<dyn Stream<Item = Result<M, Status>> + Send>>;
+
+impl Service {
+    pub fn new(raft: RaftHandle, lead: watch::Receiver<Leadership>, limits: &Limits) -> Self {
+        let slots = Slots::per_link(limits);
+        Self { raft, lead, slots }
+    }
+
+    pub fn server(self) -> SettingsServer<Self> {
+        SettingsServer::new(self).max_encoding_message_size(GRPC_MESSAGE_MAX)
+    }
+
+    /// The stream for an edge whose copy is at the position `have`.
+    pub(super) fn stream<M: Send + 'static>(
+        &self,
+        have: u64,
+        encode: Encode<M>,
+    ) -> Result<Response<Messages<M>>, Status> {
+        self.raft.running()?;
+        let slot = self.slots.take()?;
+        let ((sender, messages), this) = (mpsc::channel(MESSAGES_AHEAD), self.clone());
+        node::task::spawn(async move {
+            tokio::select! {
+                () = this.send(LogIndex(have), encode, &sender) => {}
+                () = sender.closed() => {}
+            }
+        });
+        Ok(slot.respond(ReceiverStream::new(messages)))
+    }
+
+    async fn send<M>(
+        mut self,
+        have: LogIndex,
+        encode: Encode<M>,
+        to: &mpsc::Sender<Result<M, Status>>,
+    ) {
+        // The edge must not miss a channel that became private a moment ago, nor return to an older copy.
+        if !self.lead.borrow().may_be_behind() {
+            let _ = tokio::time::timeout(BARRIER_TIMEOUT, self.raft.barrier()).await;
+        }
+        let (mut changes, mut disk_fault) = (self.raft.settings_changes(), self.raft.disk_fault());
+        let mut sent: Option<(Arc<Tables>, Flags)> = None;
+        loop {
+            let fault = disk_fault.borrow_and_update().clone();
+            let flags = Flags {
+                is_behind: self.lead.borrow_and_update().may_be_behind(),
+                is_read_only: fault.is_some_and(|it| it.is_read_only()),
+            };
+            let now = Arc::new(self.raft.settings().part(&FOLLOWED));
+            // Before the origin has read its log, it would say that there are no settings.
+            if let Some(position) = settings::position(&now) {
+                let has_same = (position == have && have.0 != 0).then_some(&now);
+                let before = sent.as_ref().map(|it| &it.0).or(has_same);
+                let is_sent = |(tables, old): &(Arc<Tables>, Flags)| {
+                    *old == flags && follow::are_same(tables, &now)
+                };
+                if !sent.as_ref().is_some_and(is_sent) {
+                    for message in encode(before.map(Arc::as_ref), &now, flags) {
+                        if to.send(Ok(message)).await.is_err() {
+                            return;
+                        }
+                    }
+                }
+                sent = Some((now, flags));
+            }
+            tokio::select! {
+                () = changes.next() => {}
+                changed = self.lead.changed() => if changed.is_err() { return },
+                changed = disk_fault.changed() => if changed.is_err() { return },
+            }
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl settings_server::Settings for Service {
+    type FollowStream = Messages<SettingsRows>;
+
+    async fn follow(
+        &self,
+        request: Request<SettingsWanted>,
+    ) -> Result<Response<Self::FollowStream>, Status> {
+        self.stream(request.get_ref().have, rows)
+    }
+}
+
+fn rows(sent: Option<&Tables>, now: &Tables, flags: Flags) -> Vec<SettingsRows> {
+    let row = |row: follow::Row| SettingsRow {
+        path: row.path.as_str().to_owned(),
+        version: row.version.0,
+        value: row.bytes,
+    };
+    let messages = follow::messages(sent, now).into_iter();
+    let messages = messages.map(|message| SettingsRows {
+        is_whole: message.is_whole,
+        rows: message.rows.into_iter().map(row).collect(),
+        has_more: message.has_more,
+        is_behind: flags.is_behind,
+        is_read_only: flags.is_read_only,
+        now: unix_seconds(),
+    });
+    messages.collect()
+}

@@ -1,0 +1,48 @@
+//! What operators have set. Each setting is a row of a replicated table, and each request is one transaction.
+//!
+//! ```text
+//!  request ─▶ a function of this crate ─▶ Draft ─▶ one entry of the Raft log ─▶ tables of all origins ─▶ copies at the edges
+//! ```
+//!
+//! | module | rows |
+//! |---|---|
+//! | [`channel`] | a channel, with its stream key, its recording command and its rules for jobs; [`request`] changes it |
+//! | [`link`] | the share links and previews of channels |
+//! | [`key`], [`ban`] | other issued keys; bans |
+//! | [`rule`], [`record`] | rules for jobs and recording commands of streams without a channel |
+//! | [`deployment`] | the versions of deployed applications |
+//! | [`upload`] | the files of [posters](poster) and deployments, in chunks |
+//!
+//! A function that changes settings reads and writes a [`Draft`], and takes the time and all random values as arguments. The
+//! driver commits the draft with [`finish`], and calls the function again after a conflict.
+//!
+//! [`follow`] keeps the edges' copies, and [`migration`] converts the settings of releases up to 0.4.0.
+
+#![forbid(unsafe_code)]
+
+pub mod ban;
+pub mod channel;
+mod command;
+pub mod compat;
+pub mod deployment;
+pub mod follow;
+mod issued;
+pub mod key;
+pub mod link;
+pub mod migration;
+pub mod poster;
+pub mod record;
+mod refusal;
+pub mod request;
+mod row;
+pub mod rule;
+mod sweep;
+#[cfg(test)]
+mod tests;
+pub mod upload;
+
+pub use ledger::tables::{Draft, Tables};
+
+pub use self::follow::{finish, position};
+pub use self::refusal::Refusal;
+pub use self::sweep::sweep;

@@ -1,0 +1,56 @@
+//! Commands of operators and scripts about whether one stream is recorded, whoever publishes it. The command for a
+//! [channel](crate::channel)'s stream is in the channel's row.
+
+use std::cmp::Reverse;
+
+use access::channel::ChannelName;
+use ledger::tables::{Draft, Tables};
+use model::{StreamKey, VhostName};
+
+use crate::channel::Channel;
+pub use crate::command::Command;
+
+/// Commands for streams without a channel. Beyond that number, the oldest are forgotten.
+pub const COMMANDS_MAX: usize = 1_000;
+
+/// The command that applies to a stream.
+#[must_use]
+pub fn of(tables: &Tables, stream: &StreamKey) -> Option<Command> {
+    let of_channel = Channel::of(tables, stream).and_then(|it| it.record);
+    of_channel.max(tables.get(&stream.to_string()).row)
+}
+
+/// The streams that have a command.
+pub fn streams(tables: &Tables) -> impl Iterator<Item = StreamKey> {
+    let channels = Channel::all(tables).filter(|(_, it)| it.record.is_some());
+    let others = tables.keys::<Command>("").filter_map(stream_named);
+    others.chain(channels.map(|(name, _)| name.stream()))
+}
+
+/// Stores a command, unless a greater one is stored. So a late repetition changes nothing.
+pub fn merge(draft: &mut Draft<'_>, stream: &StreamKey, command: Command) {
+    let key = stream.to_string();
+    let command = draft.get::<Command>(&key).max(Some(command));
+    if let Some(name) = ChannelName::of(stream)
+        && let Some(mut channel) = draft.get::<Channel>(name.as_str())
+    {
+        channel.record = channel.record.max(command);
+        draft.put(name.as_str(), Some(&channel));
+        return draft.remove::<Command>(&key);
+    }
+    draft.put(&key, command.as_ref());
+    let all = draft.peek().rows::<Command>();
+    let mut all = Vec::from_iter(all.map(|(key, it)| (Reverse(it), key.to_owned())));
+    all.sort();
+    // A cluster with an origin of 0.4.0 has the commands of its channels in this table. Last needed for release 0.4.0.
+    if crate::position(draft.peek()).is_none() {
+        return;
+    }
+    for (_, oldest) in all.into_iter().skip(COMMANDS_MAX) {
+        draft.remove::<Command>(&oldest);
+    }
+}
+
+fn stream_named(key: &str) -> Option<StreamKey> {
+    StreamKey::at_path(VhostName::default_vhost(), key).ok()
+}

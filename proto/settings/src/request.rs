@@ -1,0 +1,319 @@
+//! The requests that change a channel. Each is one transaction, so a channel is always entirely old or entirely new.
+
+use access::channel::ChannelName;
+use jobs::{Definition, Kind};
+use ledger::tables::{Draft, Tables};
+
+use crate::channel::{CHANNELS_MAX, Changes, Channel, Settings, unknown};
+use crate::key::{self, Key, Named, PUBLISH, SecretHash};
+use crate::link::{self, Link};
+use crate::poster::Poster;
+use crate::{Refusal, record, rule};
+
+/// A request that changes one channel.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Change {
+    /// Creates the channel. It takes over the key, the recording command and the rules that its stream has.
+    Create {
+        /// The settings that differ from the defaults.
+        settings: Changes,
+        /// The stream key, unless a key stands for the stream already.
+        secret: NewSecret,
+    },
+    /// Changes some settings.
+    Set(Changes),
+    /// Deletes the channel with its stream key, links, poster and rules.
+    Delete {
+        /// The settings for which the caller has checked that no media becomes public or expires.
+        checked: Settings,
+    },
+    /// Replaces the stream key.
+    NewKey {
+        /// The new key.
+        secret: NewSecret,
+        /// Seconds for which the old key stays valid.
+        grace: u64,
+    },
+    /// Sets a poster whose chunks are stored, or removes the poster.
+    SetPoster(Option<Poster>),
+    /// Adds a share link or a preview.
+    AddLink {
+        /// Unique in the channel.
+        id: String,
+        /// The link.
+        link: Link,
+    },
+    /// Revokes the share link with this ID.
+    RevokeLink(String),
+    /// Adds a destination, or replaces the camera, the qualities or the fallback.
+    SetRule {
+        /// The rule.
+        definition: Box<Definition>,
+        /// The name of the preset that has the rule's host.
+        platform: Option<&'static str>,
+    },
+    /// Removes the destination with this name, with or without the channel's name before it.
+    RemoveDestination(String),
+    /// Removes the camera, the qualities or the fallback.
+    RemoveRules(Kind),
+}
+
+/// The random values of a new stream key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewSecret {
+    /// The hash of the secret.
+    pub hash: SecretHash,
+    /// Ends the key's name if another key has the usual one.
+    pub id: String,
+}
+
+/// What a request has done.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Changed {
+    /// The name of the key that has the new secret.
+    pub key: Option<String>,
+    /// The name of the rule that was added or replaced.
+    pub added_rule: Option<String>,
+    /// The names of the rules that were removed.
+    pub removed_rules: Vec<String>,
+    /// The new recording command.
+    pub record: Option<record::Command>,
+    /// The request is about something that edges enforce or show, so they must confirm it.
+    pub concerns_edges: bool,
+}
+
+/// Carries out a request at the wall time `now_ms`.
+///
+/// # Errors
+/// The channel, the link or the rule does not exist, the channel exists already, or a limit is reached.
+pub fn change(
+    draft: &mut Draft<'_>,
+    name: &ChannelName,
+    change: &Change,
+    now_ms: u64,
+) -> Result<Changed, Refusal> {
+    let before = draft.get::<Channel>(name.as_str());
+    let row = match (before.clone(), matches!(change, Change::Create { .. })) {
+        (Some(row), false) => row,
+        (None, true) => Channel::default(),
+        (None, false) => return Err(unknown(name.as_str())),
+        (Some(_), true) => {
+            let why = format!("there is a channel {name} already");
+            return Err(Refusal::Refused(why));
+        }
+    };
+    let mut edit = Edit {
+        draft,
+        name,
+        now_ms,
+        changed: Changed::default(),
+    };
+    match change {
+        Change::Create { settings, secret } => edit.create(settings, secret)?,
+        Change::Set(settings) => edit.set(row, settings),
+        Change::Delete { checked } => edit.delete(row, checked)?,
+        Change::NewKey { secret, grace } => edit.replace_key(row, secret, *grace),
+        Change::SetPoster(poster) => edit.set_poster(row, poster.as_ref())?,
+        Change::AddLink { id, link } => link::add(edit.draft, name, id, link)?,
+        Change::RevokeLink(id) => link::revoke(edit.draft, name, id)?,
+        Change::SetRule {
+            definition,
+            platform,
+        } => edit.set_rule(definition, *platform)?,
+        Change::RemoveDestination(given) => edit.remove_destination(given)?,
+        Change::RemoveRules(kind) => edit.remove_kind(*kind)?,
+    }
+    let mut changed = edit.changed;
+    let after = draft.get::<Channel>(name.as_str());
+    changed.concerns_edges |= before.map(Channel::for_edges) != after.map(Channel::for_edges)
+        || matches!(change, Change::AddLink { .. } | Change::RevokeLink(_));
+    Ok(changed)
+}
+
+/// Checks that a new poster fits beside those of the other channels.
+///
+/// # Errors
+/// All posters together would be too large.
+pub fn check_poster_room(
+    tables: &Tables,
+    name: &ChannelName,
+    poster: &Poster,
+) -> Result<(), Refusal> {
+    let others = Channel::all(tables).filter(|(other, _)| other != name);
+    let used: usize = others.filter_map(|(_, it)| Some(it.poster?.bytes)).sum();
+    match used + poster.bytes <= Poster::TOTAL_BYTES_MAX {
+        true => Ok(()),
+        false => Err(Refusal::Refused(format!(
+            "all posters together have at most {} MiB: remove some, or use smaller files",
+            Poster::TOTAL_BYTES_MAX >> 20
+        ))),
+    }
+}
+
+/// One request while it is drafted.
+struct Edit<'a, 'd> {
+    draft: &'a mut Draft<'d>,
+    name: &'a ChannelName,
+    now_ms: u64,
+    changed: Changed,
+}
+
+impl Edit<'_, '_> {
+    const fn now(&self) -> u64 {
+        self.now_ms / 1_000
+    }
+
+    fn store(&mut self, row: &Channel) {
+        self.draft.put(self.name.as_str(), Some(row));
+    }
+
+    fn create(&mut self, settings: &Changes, secret: &NewSecret) -> Result<(), Refusal> {
+        self.draft.depend_on::<Channel>("");
+        if self.draft.peek().keys::<Channel>("").count() >= CHANNELS_MAX {
+            let why = format!("there are {CHANNELS_MAX} channels already");
+            return Err(Refusal::Refused(why));
+        }
+        let command = self.name.stream().to_string();
+        let mut row = Channel {
+            created: self.now(),
+            record: self.draft.get(&command),
+            ..Channel::default()
+        };
+        self.draft.remove::<record::Command>(&command);
+        self.draft.depend_on::<rule::Row>("");
+        rule::adopt(self.draft, self.name, &mut row);
+        row.key = Some(match self.take_key(&row) {
+            Some(key) => key,
+            None => self.new_key(secret),
+        });
+        self.set(row, settings);
+        Ok(())
+    }
+
+    fn set(&mut self, mut row: Channel, settings: &Changes) {
+        if let Some(is_on) = settings.record {
+            let previous = record::of(self.draft.peek(), &self.name.stream()).max(row.record);
+            row.record = Some(record::Command::after(previous, is_on, self.now_ms));
+            self.changed.record = row.record;
+        }
+        // An operator repeats such a request until all edges have confirmed it.
+        self.changed.concerns_edges = settings.private.is_some();
+        row.settings = settings.apply(row.settings);
+        self.store(&row);
+    }
+
+    fn delete(&mut self, row: Channel, checked: &Settings) -> Result<(), Refusal> {
+        if row.settings != *checked {
+            let why = format!("{} was changed meanwhile: try again", self.name);
+            return Err(Refusal::Refused(why));
+        }
+        let rules = self.own_rules(|_| true);
+        self.remove_rules(rules);
+        self.take_key(&row);
+        link::revoke_all(self.draft, self.name);
+        self.draft.remove::<Channel>(self.name.as_str());
+        if let Some(poster) = row.poster {
+            poster.upload().remove(self.draft);
+        }
+        // The stream goes on being recorded, or not, as it was with its channel.
+        if let Some(command) = row.record {
+            record::merge(self.draft, &self.name.stream(), command);
+        }
+        Ok(())
+    }
+
+    fn replace_key(&mut self, mut row: Channel, secret: &NewSecret, grace: u64) {
+        let now = self.now();
+        row.key = Some(match self.take_key(&row) {
+            Some(mut it) => {
+                it.key.rotate(secret.hash, now.saturating_add(grace), now);
+                self.changed.key = Some(it.name.clone());
+                it
+            }
+            None => self.new_key(secret),
+        });
+        self.store(&row);
+    }
+
+    /// The stream key. If that key has a row of its own, the row is removed.
+    fn take_key(&mut self, row: &Channel) -> Option<Named> {
+        let key = row.stream_key(self.draft.peek(), self.name, self.now())?;
+        self.draft.remove::<Key>(&key.name);
+        Some(key)
+    }
+
+    /// The name is `channel-NAME`, unless an operator has given that name to another key.
+    fn new_key(&mut self, secret: &NewSecret) -> Named {
+        let mut name = format!("channel-{}", self.name);
+        if key::find(self.draft, &name).is_some() {
+            name = format!("{name}-{}", secret.id);
+        }
+        self.changed.key = Some(name.clone());
+        let key = Key {
+            hash: secret.hash,
+            may: PUBLISH,
+            public: self.name.path(),
+            issued: self.now(),
+            ..Key::default()
+        };
+        Named { name, key }
+    }
+
+    fn set_poster(&mut self, mut row: Channel, poster: Option<&Poster>) -> Result<(), Refusal> {
+        if let Some(poster) = poster {
+            poster.upload().require(self.draft)?;
+        }
+        let replaced = std::mem::replace(&mut row.poster, poster.cloned());
+        if let Some(replaced) = replaced.filter(|it| Some(it) != poster) {
+            replaced.upload().remove(self.draft);
+        }
+        self.store(&row);
+        Ok(())
+    }
+
+    /// A channel has one camera, one ladder and one fallback, so such a rule replaces the others of its kind.
+    fn set_rule(&mut self, definition: &Definition, platform: Option<&str>) -> Result<(), Refusal> {
+        let rule = rule::name_for(self.draft.peek(), self.name, definition.clone(), platform)?;
+        let new = &rule.about;
+        let replaced = self
+            .own_rules(|it| new.kind != Kind::Push && it.kind == new.kind && it.name != new.name);
+        self.remove_rules(replaced);
+        self.changed.added_rule = Some(new.name.clone());
+        rule::add(self.draft, &rule)
+    }
+
+    fn remove_destination(&mut self, given: &str) -> Result<(), Refusal> {
+        let names = [given.to_owned(), format!("{}.{given}", self.name)];
+        let mut rules = self.own_rules(|it| it.kind == Kind::Push && names.contains(&it.name));
+        rules.truncate(1);
+        self.remove_some(rules, "destination")
+    }
+
+    fn remove_kind(&mut self, kind: Kind) -> Result<(), Refusal> {
+        let rules = self.own_rules(|it| it.kind == kind);
+        self.remove_some(rules, "rule")
+    }
+
+    fn remove_some(&mut self, rules: Vec<String>, what: &str) -> Result<(), Refusal> {
+        if rules.is_empty() {
+            let why = format!("{} has no such {what} of its own", self.name);
+            return Err(Refusal::NotFound(why));
+        }
+        self.remove_rules(rules);
+        Ok(())
+    }
+
+    fn remove_rules(&mut self, rules: Vec<String>) {
+        for name in &rules {
+            rule::remove(self.draft, name);
+        }
+        self.changed.removed_rules = rules;
+    }
+
+    fn own_rules(&mut self, is_meant: impl Fn(&jobs::About) -> bool) -> Vec<String> {
+        self.draft.depend_on::<rule::Row>("");
+        let own = rule::own(self.draft.peek(), self.name).into_iter();
+        let meant = own.map(|it| it.about).filter(is_meant);
+        meant.map(|it| it.name).collect()
+    }
+}
