@@ -36,7 +36,7 @@ def declared():
         r'\.\s*(?:fractional_)?(counters?|gauges?|histograms?)\(\s*"(selvage_\w+)",\s*"(?:[^"\\]|\\.)*",?\s*(?:&\[([^\]]*)\])?',
         re.S,
     )
-    single = re.compile(r'name: "(selvage_\w+)",\s*help: "(?:[^"\\]|\\.)*",\s*grows: (true|false)')
+    single = re.compile(r'name: "(selvage_\w+)",\s*help: "(?:[^"\\]|\\.)*",\s*grows: (true|false)', re.S)
     found = {name: (kind, set()) for name, kind in PROCESS.items()}
     for folder in ("node", "edge", "origin"):
         for path in (chart.ROOT / folder).glob("**/src/**/*.rs"):
