@@ -1,6 +1,7 @@
 //! Channels, through the admin API and `selvage channel`. `access::matrix` has the share links on every route.
 
 mod cluster;
+mod recordings;
 mod server;
 pub(crate) mod update;
 

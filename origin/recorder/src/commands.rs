@@ -127,10 +127,19 @@ impl Recorder {
         key: &StreamKey,
         wanted: Option<RecordMode>,
     ) -> Option<RecordMode> {
+        let wanted = wanted.map(|it| self.allowed_mode(key, it));
         if self.is_listed(key) {
             return wanted.or(Some(RecordMode::Append));
         }
         wanted.filter(|_| self.shared.on_request && self.shared.orders.about(key).is_none())
+    }
+
+    /// A stream key must not erase a channel's earlier broadcasts, so a channel appends.
+    pub(super) fn allowed_mode(&self, key: &StreamKey, wanted: RecordMode) -> RecordMode {
+        match wanted == RecordMode::Replace && self.shared.orders.has_channel(key) {
+            true => RecordMode::Append,
+            false => wanted,
+        }
     }
 
     /// The age at which the configuration removes a stream's segments; 0 keeps them.

@@ -37,7 +37,8 @@ impl Recorder {
         }
         let segments = (!frames.is_empty()).then(|| {
             info!(stream = %key, %epoch, "recording the end of a publish, which its edge has kept");
-            let session = Session::of(of.record.unwrap_or(RecordMode::Append), epoch, of.began);
+            let mode = self.allowed_mode(key, of.record.unwrap_or(RecordMode::Append));
+            let session = Session::of(mode, epoch, of.began);
             if let Some((began, notes)) = session.replaces.zip(self.shared.notes.upgrade()) {
                 let _ = notes.try_send((key.clone(), Note::Replaced(began)));
             }
