@@ -1,6 +1,7 @@
 //! `selvage channel`: everything about one broadcast, through the admin API of any node.
 
 mod parts;
+mod retention;
 mod show;
 
 use std::process::ExitCode;
@@ -23,7 +24,7 @@ use crate::jobs;
 use crate::operate::{Admin, Answer, Listed, seconds, time};
 use cli_exit::{self as exit, Failure};
 
-/// A change of a channel is several entries of the Raft log, and each entry waits for all edges.
+/// A change of a channel waits for all edges, and a deletion for the stores of recordings.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Debug, clap::Subcommand)]
@@ -128,6 +129,9 @@ pub(crate) struct Change {
     /// How long recordings are kept: a time such as 90d (m is minutes), forever, or default for record.max_age.
     #[arg(long, value_name = "TIME", value_parser = keep)]
     keep: Option<Keep>,
+    /// Do not list the broadcasts that a shorter --keep removes, and do not ask.
+    #[arg(long, requires = "keep")]
+    yes: bool,
 }
 
 /// The value of `keep_seconds`.
@@ -172,6 +176,9 @@ async fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::Set(change) => {
             let (channel, body) = (&change.channel, change.changes());
+            if let Some(Keep(seconds)) = change.keep.filter(|_| !change.yes) {
+                retention::confirm(channel, seconds).await?;
+            }
             let changed = channel
                 .ask(|name| routes::ChangeChannel { name, body })
                 .await?;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::input::{NoFields, Number, SessionChange, SessionId, SessionQuery, StreamQuery};
-use api::response::Segments;
+use api::response::{Recording, Segments};
 use api::routes::{
     ChangeSession, DeleteSession, GetRecording, GetSession, IssueTicket, StopSession,
 };
@@ -103,11 +103,15 @@ impl Named {
 pub(crate) async fn list(stream: &str, admin: &Admin) -> Result<(), Failure> {
     let stream = stream.into();
     let answer = admin.ask(GetRecording { stream }).await?;
+    admin.print(&answer.json, &table(&answer))
+}
+
+pub(crate) fn table(recording: &Recording) -> String {
     let mut text = format!(
         "{:>13}  {:<19} {:>10} {:>9}  {:<7}  title\n",
         "ID", "began (UTC)", "duration", "MB", "viewers"
     );
-    for session in &answer.sessions {
+    for session in &recording.sessions {
         let began = model::date::rfc3339(Duration::from_secs(session.began));
         let line = format!(
             "{:>13}  {} {:>10} {:>9.1}  {:<7}  {}",
@@ -124,10 +128,10 @@ pub(crate) async fn list(stream: &str, admin: &Admin) -> Result<(), Failure> {
         text += line.trim_end();
         text.push('\n');
     }
-    for origin in &answer.silent {
+    for origin in &recording.silent {
         text += &format!("{origin} does not answer, and may have more\n");
     }
-    admin.print(&answer.json, &text)
+    text
 }
 
 pub(super) async fn end(stream: &str, admin: &Admin) -> Result<(), Failure> {

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use selvage_cluster_tests::lab::{PLAYER, numbered, until_ok};
+use selvage_cluster_tests::lab::{PLAYER, numbered, until, until_ok};
 
+use super::server::run;
+use crate::access::stage::python;
 use crate::product::serve::Server;
 
 fn start(folder: &Path, config: &str) -> Server {
@@ -38,4 +40,56 @@ fn a_publisher_replaces_the_recording_of_a_stream_but_not_that_of_a_channel() {
         record(&server, name, 1, &[1]);
         record(&server, name, 2, after_second);
     }
+}
+
+/// Runs a command in a terminal, and types a line. Prints the exit code and the output.
+const IN_TERMINAL: &str = "import os, pty, subprocess, sys
+ours, theirs = pty.openpty()
+os.write(ours, sys.argv[1].encode() + b'\\n')
+ended = subprocess.run(sys.argv[3:], cwd=sys.argv[2], stdin=theirs, stdout=subprocess.DEVNULL, stderr=theirs)
+os.write(theirs, b'END')
+output = b''
+while not output.endswith(b'END'):
+    output += os.read(ours, 4096)
+print(ended.returncode, output.decode())";
+
+#[test]
+fn a_shorter_time_is_confirmed_and_moves_the_older_broadcasts_to_the_trash() {
+    let folder = tempfile::tempdir().unwrap();
+    // Retention runs at least as often as the trash is emptied.
+    let server = start(
+        folder.path(),
+        "record.folder = 'recordings'\nrecord.keep_trash = '15s'\nrecord.keep_free = '1MiB'",
+    );
+    let api = &server.api;
+    api.must(r#"POST /channels {"name":"choir"}"#);
+    record(&server, "choir", 1, &[1]);
+    let session = &api.must("GET /recordings/live/choir")["sessions"][0];
+    until("the session is older than the new time", PLAYER, || {
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        now > session["began"].as_u64().unwrap() + 1
+    });
+    let words = format!("channel set choir --keep 1s --admin {}", api.addr);
+
+    let program = selvage_cluster_tests::lab::process::selvage();
+    let place = [folder.path().as_os_str(), program.get_program()].map(|it| it.to_str().unwrap());
+    let args = Vec::from_iter(["n"].into_iter().chain(place).chain(words.split(' ')));
+    let declined = python(IN_TERMINAL, &args);
+    let id = session["id"].to_string();
+    assert!(
+        declined.starts_with("4 ") && declined.contains(&id),
+        "{declined}"
+    );
+    assert!(api.must("GET /channels/choir")["keep_seconds"].is_null());
+
+    let said = run(folder.path(), &words).well("a script's command").stderr;
+    assert!(said.contains(&id), "{said}");
+    let trash = folder.path().join("recordings/.selvage/trash");
+    until("the trash has the segments", PLAYER, || {
+        let mut batches = fs::read_dir(&trash).into_iter().flatten().flatten();
+        batches.any(|it| {
+            let files = fs::read_dir(it.path().join("live/_definst_/choir"));
+            files.is_ok_and(|mut it| it.next().is_some())
+        })
+    });
 }

@@ -13,7 +13,7 @@ use super::{poster_file, view};
 use crate::product::serve::Server;
 use crate::product::site::len;
 
-fn run(folder: &Path, words: &str) -> Finished {
+pub(super) fn run(folder: &Path, words: &str) -> Finished {
     Process::spawn(words, selvage().args(words.split(' ')).current_dir(folder)).wait(PLAYER)
 }
 

@@ -83,10 +83,12 @@ impl Repair {
             Step::Barrier => self.0.setup.raft.barrier().await?,
             Step::ReadStreams => {
                 let digests = self.digests(Depth::Changed).await?;
+                let tables = self.0.setup.raft.settings();
                 let streams = digests.iter().map(|(key, digest)| Stream {
                     key: key.clone(),
                     digest: *digest,
                     max_age: self.max_age(key),
+                    uses_trash: Channel::of(&tables, key).is_some(),
                 });
                 return Ok(Answer::Streams(streams.collect()));
             }
@@ -108,6 +110,11 @@ impl Repair {
             }
             Step::Remove(key, pieces) => {
                 *removed += self.with_folder(move |it| it.remove(&key, &pieces)).await?;
+            }
+            Step::Discard(key, pieces) => {
+                *removed += self
+                    .with_folder(move |it| it.discard(&key, &pieces))
+                    .await?;
             }
             Step::EmptyTrash { before_ms, room } => {
                 self.with_folder(move |it| it.empty_trash(before_ms, room))

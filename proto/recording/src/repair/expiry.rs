@@ -19,9 +19,16 @@ pub struct Expiry {
     agenda: Agenda<Self, Step>,
     streams: Vec<Stream>,
     sizes: Vec<(u64, u64)>,
-    /// The streams with segments to remove, each with the time before which a segment is due. The last one is next.
-    due: Vec<(StreamKey, u64)>,
+    /// The streams with segments to remove. The last one is next.
+    due: Vec<(StreamKey, Due)>,
     surveyed: Vec<Held>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Due {
+    /// Segments that are dated before this time are removed.
+    before_ms: u64,
+    uses_trash: bool,
 }
 
 /// What a round knows when it begins.
@@ -48,6 +55,8 @@ pub struct Stream {
     pub digest: Digest,
     /// The age at which its segments are removed; 0 keeps them.
     pub max_age: Duration,
+    /// Segments of that age move to the trash. One request can shorten the time of a channel, and may be a mistake.
+    pub uses_trash: bool,
 }
 
 /// One operation of I/O. The answer is [`Answer::Done`] unless the variant names another one.
@@ -65,6 +74,8 @@ pub enum Step {
     Survey(StreamKey),
     /// Remove segments for good.
     Remove(StreamKey, Vec<Piece>),
+    /// Move segments to the trash.
+    Discard(StreamKey, Vec<Piece>),
     /// Empty the trash.
     EmptyTrash {
         /// What was moved there before this wall time is due.
@@ -147,7 +158,10 @@ impl Expiry {
 
     fn remove_expired(&mut self) -> Option<Step> {
         let now_ms = self.setup.trusted_now;
-        self.remove_before(|it| retention::expired_before(now_ms, millis(it.max_age)))
+        self.remove_before(|it| Due {
+            before_ms: retention::expired_before(now_ms, millis(it.max_age)),
+            uses_trash: it.uses_trash,
+        })
     }
 
     /// The announcement comes first, so that the other origins do not send again what is removed.
@@ -180,7 +194,10 @@ impl Expiry {
 
     fn remove_evicted(&mut self) -> Option<Step> {
         let before_ms = self.setup.evicted_before_ms;
-        self.remove_before(|_| before_ms)
+        self.remove_before(|_| Due {
+            before_ms,
+            uses_trash: false,
+        })
     }
 
     fn empty_trash(&mut self) -> Option<Step> {
@@ -204,12 +221,10 @@ impl Expiry {
         self.streams.iter().map(|it| it.digest.bytes).sum()
     }
 
-    fn remove_before(&mut self, time: impl Fn(&Stream) -> u64) -> Option<Step> {
-        let timed = self.streams.iter().rev().map(|it| (it, time(it)));
-        let due = timed.filter(|(it, before_ms)| it.digest.oldest_ms < *before_ms);
-        self.due = due
-            .map(|(it, before_ms)| (it.key.clone(), before_ms))
-            .collect();
+    fn remove_before(&mut self, due_of: impl Fn(&Stream) -> Due) -> Option<Step> {
+        let timed = self.streams.iter().rev().map(|it| (it, due_of(it)));
+        let due = timed.filter(|(it, due)| it.digest.oldest_ms < due.before_ms);
+        self.due = due.map(|(it, due)| (it.key.clone(), due)).collect();
         self.agenda.then(&[Self::survey])
     }
 
@@ -220,11 +235,14 @@ impl Expiry {
     }
 
     fn remove(&mut self) -> Option<Step> {
-        let ((key, before_ms), all) = (self.due.pop()?, std::mem::take(&mut self.surveyed));
-        let due = all.iter().filter(|it| is_due(it, before_ms));
-        let pieces = Some(Vec::from_iter(due.map(|it| it.piece))).filter(|it| !it.is_empty())?;
-        self.agenda
-            .attempt(Step::Remove(key, pieces), OnFailure::FailLater)
+        let ((key, due), all) = (self.due.pop()?, std::mem::take(&mut self.surveyed));
+        let old = all.iter().filter(|it| is_due(it, due.before_ms));
+        let pieces = Some(Vec::from_iter(old.map(|it| it.piece))).filter(|it| !it.is_empty())?;
+        let step = match due.uses_trash {
+            true => Step::Discard(key, pieces),
+            false => Step::Remove(key, pieces),
+        };
+        self.agenda.attempt(step, OnFailure::FailLater)
     }
 }
 

@@ -226,6 +226,7 @@ impl<'a> Driver<'a> {
                     key,
                     digest,
                     max_age,
+                    uses_trash: true,
                 });
                 Ok(Answer::Streams(streams.collect()))
             }
@@ -237,7 +238,9 @@ impl<'a> Driver<'a> {
                 Ok(Answer::Done)
             }
             Step::Survey(_) => Ok(Answer::Survey(self.survey())),
-            Step::Remove(_, pieces) => self.remove(&pieces, *cause)?.map(|_| Answer::Done),
+            Step::Remove(_, pieces) | Step::Discard(_, pieces) => {
+                self.remove(&pieces, *cause)?.map(|_| Answer::Done)
+            }
             Step::EmptyTrash { .. } => Ok(Answer::Done),
         })
     }

@@ -7,7 +7,7 @@ const NOW_MS: u64 = 1_766_000_000_000;
 const HOUR: Duration = Duration::from_secs(3_600);
 
 /// Plays a round on the recordings `a` and `b`. Each has segments of 100 bytes that are 3, 2 and 1 hours old, and keeps them for
-/// 150 minutes. A failed step has `!` after it, or `!!` if the round fails for that reason.
+/// 150 minutes. `a` uses the trash. A failed step has `!` after it, or `!!` if the round fails for that reason.
 fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
     let held = |hours: u64| Held {
         piece: format!("{}-7-{hours}-9-0-0-0-100a.flv", NOW_MS - hours * 3_600_000)
@@ -26,6 +26,7 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
             Step::Announce(before_ms) => format!("Announce {}", *before_ms > 0),
             Step::Survey(key) => format!("Survey {}", key.name),
             Step::Remove(key, pieces) => format!("Remove {} {}", key.name, pieces.len()),
+            Step::Discard(key, pieces) => format!("Discard {} {}", key.name, pieces.len()),
             Step::EmptyTrash { room, .. } => format!("EmptyTrash {room:?}"),
         };
         if let Some(fault) = fails(&line) {
@@ -43,6 +44,7 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
             key: key.clone(),
             digest: Digest::of(own),
             max_age: HOUR * 5 / 2,
+            uses_trash: key.path() == "live/a",
         };
         round.handle_answer(match step {
             Step::ReadStreams => Answer::Streams(folder.iter().map(stream).collect()),
@@ -52,7 +54,7 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
             Step::Survey(key) => {
                 Answer::Survey(folder.iter().find(|it| it.0 == key).unwrap().1.clone())
             }
-            Step::Remove(key, pieces) => {
+            Step::Remove(key, pieces) | Step::Discard(key, pieces) => {
                 let own = &mut folder.iter_mut().find(|it| it.0 == key).unwrap().1;
                 own.retain(|it| !pieces.contains(&it.piece));
                 Answer::Done
@@ -77,6 +79,14 @@ fn ages_are_read_after_a_barrier_and_a_recording_that_fails_holds_up_no_other() 
         play(with_ages(), |it| (it == "Survey a")
             .then_some(Fault::Folder)),
         "Barrier, ReadStreams, Survey a!!, Survey b, Remove b 1, EmptyTrash None"
+    );
+}
+
+#[test]
+fn only_a_recording_that_uses_the_trash_expires_into_it() {
+    assert_eq!(
+        play(with_ages(), |_| None),
+        "Barrier, ReadStreams, Survey a, Discard a 1, Survey b, Remove b 1, EmptyTrash None"
     );
 }
 
