@@ -98,21 +98,9 @@ impl Disk {
     /// The machine has no loop devices, or cannot limit their rate.
     #[track_caller]
     pub fn image(mib: u64) -> Self {
-        super::tier::needs_system("root, to mount a file system");
-        let folder = folder();
-        // It is removed on return; the loop device keeps its content.
-        let image = tempfile::NamedTempFile::new().expect("a temporary file");
-        image.as_file().set_len(mib << 20).expect("a sparse file");
         let mut format = program("mkfs.ext4", "e2fsprogs");
-        format.args(["-q", "-m", "0"]).arg(image.path());
-        let mut attach = program("mount", "mount");
-        attach
-            .args(["-o", "loop"])
-            .arg(image.path())
-            .arg(folder.path());
-        for (name, command) in [("mkfs.ext4", format), ("mount -o loop", attach)] {
-            Process::spawn(name, &command).wait(SOON).well(name);
-        }
+        format.args(["-q", "-m", "0"]);
+        let folder = mount_image(mib, format, "ext4");
         let kind = Kind::Image(Group::of(folder.path()));
         let disk = Self { folder, kind };
         assert!(
@@ -120,6 +108,17 @@ impl Disk {
             "no disk can be slowed down: that needs the cgroup controller blkio at {GROUPS}"
         );
         disk
+    }
+
+    /// Creates a disk that ignores the letter case of names, as those of macOS and Windows do.
+    ///
+    /// # Panics
+    /// The machine has no loop devices, or no FUSE.
+    #[track_caller]
+    pub fn ignoring_case(mib: u64) -> Self {
+        let folder = mount_image(mib, program("mkfs.exfat", "exfatprogs"), "exfat-fuse");
+        let kind = Kind::Image(None);
+        Self { folder, kind }
     }
 
     /// Its folder.
@@ -266,6 +265,24 @@ impl Drop for Frozen<'_> {
     fn drop(&mut self) {
         let _thawed = self.0.fsfreeze("--unfreeze");
     }
+}
+
+/// Mounts a new file system in a file. `format` makes it, and gets the file as its last argument.
+#[track_caller]
+fn mount_image(mib: u64, mut format: std::process::Command, file_system: &str) -> TempDir {
+    super::tier::needs_system("root, to mount a file system");
+    let folder = folder();
+    // The file is removed on return; the loop device keeps its content.
+    let image = tempfile::NamedTempFile::new().expect("a temporary file");
+    image.as_file().set_len(mib << 20).expect("a sparse file");
+    format.arg(image.path());
+    let mut attach = program("mount", "mount");
+    attach.args(["-t", file_system, "-o", "loop"]);
+    attach.arg(image.path()).arg(folder.path());
+    for (name, command) in [("mkfs", format), ("mount -o loop", attach)] {
+        Process::spawn(name, &command).wait(SOON).well(name);
+    }
+    folder
 }
 
 impl Drop for Disk {

@@ -11,6 +11,7 @@ mod downloads;
 mod files;
 mod handover;
 mod kills;
+mod letter_case;
 mod minio;
 mod mp4;
 pub(crate) mod object_store;

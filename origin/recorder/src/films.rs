@@ -22,6 +22,8 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tracing::{info, warn};
 
+use crate::folder::aliases::is_alias;
+
 /// How long the index of a file may take before edges are told to ask again. They wait for 2 s.
 const PATIENCE: Duration = Duration::from_millis(1_200);
 
@@ -229,16 +231,14 @@ fn locate(folder: &Path, name: &str) -> Option<Stamp> {
     let mut parts = name.split('/');
     let file = parts.next_back()?;
     let folder = parts.try_fold(folder.to_owned(), |folder, part| {
-        let mut paths = spelling::of_folder(part)
-            .into_iter()
-            .map(|it| folder.join(it));
-        paths.find(|path| path.is_dir())
+        let mut names = spelling::of_folder(part).into_iter();
+        let name = names.find(|it| folder.join(it).is_dir() && !is_alias(&folder, it))?;
+        Some(folder.join(name))
     })?;
-    let mut paths = spelling::of_file(file)
-        .into_iter()
-        .map(|it| folder.join(it));
-    paths.find_map(|path| {
-        let metadata = fs::metadata(&path).ok().filter(Metadata::is_file)?;
+    spelling::of_file(file).into_iter().find_map(|name| {
+        let path = folder.join(&name);
+        let is_meant = |it: &Metadata| it.is_file() && !is_alias(&folder, &name);
+        let metadata = fs::metadata(&path).ok().filter(is_meant)?;
         let changed = metadata.modified().ok()?.duration_since(UNIX_EPOCH);
         Some(Stamp {
             path,

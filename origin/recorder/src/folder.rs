@@ -3,6 +3,7 @@
 //! A file has the name of a piece only when it is whole. What a crash leaves behind has another name, or not the length
 //! that its name says. The folder `.selvage` has the [manifests], the [markers] and the [trash].
 
+pub(crate) mod aliases;
 mod manifests;
 mod markers;
 mod trash;
@@ -23,6 +24,7 @@ use recording::Piece;
 use recording::limits::PIECE_BYTES_MAX;
 use recording::manifest::Change;
 
+use self::aliases::first_alias;
 use self::manifests::{Manifests, stamp};
 use self::markers::Marker;
 use origin_config::Record;
@@ -144,6 +146,18 @@ impl Folder {
         self.path().join(key.to_string())
     }
 
+    /// Fails with [`io::ErrorKind::NotFound`] if the stream's path leads to the folder of another stream.
+    fn check_spelling(&self, key: &StreamKey) -> io::Result<()> {
+        let Some(path) = first_alias(self.path(), &key.to_string()) else {
+            return Ok(());
+        };
+        let why = format!(
+            "{} exists in another spelling, and this disk does not tell the two apart",
+            path.display()
+        );
+        Err(io::Error::new(io::ErrorKind::NotFound, why))
+    }
+
     fn file(&self, key: &StreamKey, piece: &Piece) -> PathBuf {
         self.of(key).join(piece.to_string())
     }
@@ -185,6 +199,7 @@ impl Folder {
         let mut written = Err(io::ErrorKind::NotFound.into());
         for _ in 0..ATTEMPTS {
             fs::create_dir_all(&folder)?;
+            self.check_spelling(key).map_err(io::Error::other)?;
             written = self.write(&unfinished, data).and_then(finish);
             if !matches!(&written, Err(error) if error.kind() == io::ErrorKind::NotFound) {
                 break;
@@ -240,7 +255,8 @@ impl Folder {
     }
 
     fn list<T>(&self, key: &StreamKey, read: fn(&fs::DirEntry) -> Option<T>) -> io::Result<Vec<T>> {
-        let entries = match fs::read_dir(self.of(key)) {
+        let checked = self.check_spelling(key);
+        let entries = match checked.and_then(|()| fs::read_dir(self.of(key))) {
             Err(error) if is_absent(&error) => return Ok(Vec::new()),
             entries => entries?,
         };
@@ -269,6 +285,9 @@ impl Folder {
         pieces: &[Piece],
         take: impl Fn(&Piece, &Path) -> io::Result<()>,
     ) -> io::Result<u64> {
+        if self.check_spelling(key).is_err() {
+            return Ok(0);
+        }
         let (folder, mut removed, mut result) = (self.of(key), 0, Ok(()));
         for some in pieces.chunks(REMOVALS) {
             let (_held, mut gone) = (self.hold(key), Vec::new());

@@ -1,7 +1,7 @@
 //! The file names that the name of a VOD file in a URL may stand for.
 //!
 //! Cameras write endings in capitals, and macOS decomposes accented letters (NFD) that browsers send composed (NFC). The
-//! spellings are few enough to try each, so no folder is ever listed.
+//! spellings are few enough to try each, so no folder is searched.
 
 use unicode_normalization::UnicodeNormalization as _;
 

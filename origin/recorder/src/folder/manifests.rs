@@ -247,6 +247,7 @@ impl Folder {
         bypasses_cache: bool,
         known: impl FnOnce() -> Option<u32>,
     ) -> io::Result<Checked> {
+        self.check_spelling(key)?;
         let path = self.file(key, piece);
         let about = fs::metadata(&path)?;
         let read = || {
