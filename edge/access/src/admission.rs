@@ -12,7 +12,7 @@ use model::{AppInstance, StreamKey};
 use node::budget::{Need, Payer};
 
 use super::back_end::{Allowance, Permission};
-use super::grant::{Held, Slot};
+use super::grant::{Announcement, Held, Slot};
 use super::players::Player;
 use super::{Caller, Cause, Connect, Gate, Grant, Introduction, Play, Refusal, Request, Rooms};
 use edge_cluster::apps::{Verdict, Visitor};
@@ -144,6 +144,14 @@ impl Gate {
                         held.visitors.push(visitor);
                         access
                     }));
+                    let is_publish = matches!(pending.media(), Some((access::Verb::Publish, _)));
+                    if is_publish && !details.rooms.has_connection() {
+                        held.announcement = Some(Announcement {
+                            visitors: held.visitors.clone(),
+                            query: details.question.query.clone(),
+                            mode: details.question.publish_type,
+                        });
+                    }
                     pending
                 }
                 Waits::Slot(mut pending, wanted) => {

@@ -21,7 +21,7 @@ use super::back_end::{Allowance, Permission};
 use super::places::{News, Place};
 use super::players::{Listed, Player, Players};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal};
-use edge_cluster::apps::Visitor;
+use edge_cluster::apps::{Announced, Visitor};
 use edge_observe::sessions::About;
 use edge_observe::trace::{Fault, RequestTrace, Source};
 use edge_runtime::timer::sleep_until;
@@ -49,6 +49,8 @@ pub(super) struct Held {
     pub(super) allowance: Option<Allowance>,
     pub(super) slot: Option<Slot>,
     pub(super) visitors: Vec<Arc<Visitor>>,
+    pub(super) announcement: Option<Announcement>,
+    announced: Option<Announced>,
     player: Option<Listed>,
     /// Watches the conditions.
     task: Option<AbortOnDrop>,
@@ -56,6 +58,14 @@ pub(super) struct Held {
     is_operator: bool,
     /// The memory of a play.
     pub(super) permit: Option<Permit>,
+}
+
+/// What `onPublish` is told about a publisher that has not connected to a script.
+pub(super) struct Announcement {
+    /// The visits to the owners of the stream, from the outermost instance.
+    pub(super) visitors: Vec<Arc<Visitor>>,
+    pub(super) query: String,
+    pub(super) mode: &'static str,
 }
 
 /// A slot of a quota. A stream that replaces another one shares its slot.
@@ -318,6 +328,21 @@ impl Grant<Publish> {
     /// The bits per second that the publisher may send.
     pub fn bitrate(&self) -> Option<u64> {
         self.0.granted.lock().bitrate()
+    }
+
+    /// The publish is accepted. If the client has not connected to a script, the innermost instance that owns the stream gets
+    /// `onPublish`, and `onUnpublish` when the grant is dropped.
+    pub fn announce(&self) {
+        let mut held = self.0.held.lock();
+        if let Some(Announcement {
+            visitors,
+            query,
+            mode,
+        }) = held.announcement.take()
+        {
+            let mut inner_first = visitors.iter().rev();
+            held.announced = inner_first.find_map(|it| it.announce(self.named(), &query, mode));
+        }
     }
 
     /// The publish is recorded: the webhook that has allowed it is told when the recording is complete.

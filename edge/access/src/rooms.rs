@@ -43,6 +43,11 @@ impl Rooms {
         }))
     }
 
+    /// Whether the client has connected to a script.
+    pub(super) fn has_connection(&self) -> bool {
+        self.0.introduction.is_some()
+    }
+
     /// The client's visit to an instance. `introduce` describes a client that has not connected to a script.
     ///
     /// # Errors

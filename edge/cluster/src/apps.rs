@@ -26,7 +26,7 @@ use self::link::{FromLink, Links};
 pub use self::pipe::Client;
 use self::table::{Output, Table};
 use self::visitors::Visitors;
-pub use self::visitors::{Verdict, Visitor};
+pub use self::visitors::{Announced, Verdict, Visitor};
 use crate::link::LinkSetup;
 use edge_config::limits::INBOX_BATCH;
 use edge_runtime::mailbox::Shards;

@@ -403,6 +403,11 @@ impl Ingest {
         }
     }
 
+    /// See [`Grant::announce`].
+    pub fn announce(&self) {
+        self.grant.announce();
+    }
+
     /// The public name.
     pub fn stream(&self) -> &StreamKey {
         self.grant.stream()

@@ -423,12 +423,12 @@ impl Gate {
         let caller = &asked.caller;
         let mut instances = Vec::new();
         match &asked.wanted {
-            Wanted::Connect(connecting) if self.is_scripted_for(caller, &connecting.at.app) => {
+            Wanted::Connect(connecting) if self.is_scripted_for(asked, &connecting.at.app) => {
                 instances.push(connecting.at.clone());
             }
             Wanted::Publish(named) | Wanted::Play(named) if !caller.is_server => {
                 for stream in std::iter::once(named).chain(&terms.stream) {
-                    if self.is_scripted_for(caller, &stream.at.app) {
+                    if self.is_scripted_for(asked, &stream.at.app) {
                         instances.extend(script::owners(stream)?);
                     }
                 }
@@ -441,11 +441,13 @@ impl Gate {
     }
 
     /// Whether an application has a script that decides about this client.
-    fn is_scripted_for(&self, caller: &Caller, app: &AppName) -> bool {
+    fn is_scripted_for(&self, asked: &Asked, app: &AppName) -> bool {
+        let caller = &asked.caller;
         let mut known = self.scripts.iter().chain([&self.deployed]);
         let has_script = known.any(|all| all.contains(app.as_str()));
         let mut open = self.policy.http_without_script.iter();
-        let is_open = caller.is_http && open.any(|name| name == "*" || name == app.as_str());
+        let is_http_viewer = caller.is_http && asked.wanted.is_play();
+        let is_open = is_http_viewer && open.any(|name| name == "*" || name == app.as_str());
         has_script && !is_open && !caller.skips_scripts
     }
 

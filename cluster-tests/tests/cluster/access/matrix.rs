@@ -362,6 +362,39 @@ fn script(column: &Column) {
     column.tells_apart(&stage, "", &Visitor::with("ok=1"), &Visitor::with("ok=0"));
 }
 
+#[test]
+fn on_publish_decides_about_the_publishers_of_every_protocol() {
+    let stage = Stage::start(
+        "var last;
+        application.onPublish = function (client, stream) {
+            last = { client: client, name: stream.name };
+            trace('began ' + client.protocol + ' ' + stream.name);
+        };
+        application.onConnect = function (client) {
+            if (client.uri.indexOf('end=client') > 0) application.disconnect(last.client);
+            if (client.uri.indexOf('end=stream') > 0) Stream.get(last.name).play(false);
+            return true;
+        };
+        application.onUnpublish = function (client) { trace('ended ' + client.protocol); };",
+    );
+    let edge = stage.edge(1, "access.open = true\naccess.http_without_script = ['*']");
+    let until_logged = |line: &str, times: usize| {
+        until_costly(line, PLAYER, || {
+            (stage.tell("app log").matches(line).count() == times).then_some(())
+        });
+    };
+    until_logged("began rtmp a", 1);
+    for (route, protocol) in [(Route::SrtPublish, "srt"), (Route::Whip, "webrtc")] {
+        for (times, app) in [(1, "live?end=client"), (2, "live?end=stream")] {
+            let session = allow(route, &stage, &edge, &Visitor::default());
+            until_logged(&format!("began {protocol} own-"), times);
+            let _trigger = Raw::connect(edge.node.addr, app).unwrap();
+            session.until_ended(route, || false);
+            until_logged(&format!("ended {protocol}"), times);
+        }
+    }
+}
+
 fn ban(column: &Column) {
     let stage = Stage::with_channels("");
     let edge = stage.edge(1, &rule(ALL));

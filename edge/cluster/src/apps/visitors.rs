@@ -1,13 +1,16 @@
-//! Clients that use a stream of an instance without a connection to it: HTTP viewers, and clients of other instances. The
-//! script accepts, rejects and disconnects them, but cannot call them.
+//! Clients that use a stream of an instance without a connection to it: clients of HTTP, SRT and WebRTC, and clients of
+//! other instances. The script accepts, rejects and disconnects them, but cannot call them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fabric::v1::{Answer, to_app};
+use model::{AppInstance, StreamKey};
 use parking_lot::{Mutex, MutexGuard};
+use session::numbered::Cause;
 use tokio::sync::watch;
+use tracing::info;
 
 use super::{Apps, ClientEvent, Dismissal, Entering, Folders, Request, Wish};
 
@@ -24,8 +27,15 @@ struct Inner {
 /// A visitor. The script's `onDisconnect` is called when it is dropped.
 pub struct Visitor {
     apps: Apps,
+    at: AppInstance,
     number: u64,
     verdict: watch::Receiver<Option<Verdict>>,
+}
+
+/// A visitor's publish for which the script got `onPublish`. Dropping this calls `onUnpublish`.
+pub struct Announced {
+    visitor: Arc<Visitor>,
+    name: String,
 }
 
 /// What a script has decided about a visitor.
@@ -45,9 +55,11 @@ impl Apps {
         let number = FIRST + self.visitors.0.last.fetch_add(1, Ordering::Relaxed);
         let (sender, verdict) = watch::channel(None);
         self.visitors.verdicts().insert(number, sender);
+        let at = entering.at.clone();
         self.send(number, Request::Enter(Box::new(entering)));
         Visitor {
             apps: self.clone(),
+            at,
             number,
             verdict,
         }
@@ -76,6 +88,18 @@ impl Visitors {
             Wish::Reject { dismissal, .. } | Wish::Close(dismissal) => {
                 Verdict::Dismissed(dismissal)
             }
+            // A visitor has only the one stream that it has announced.
+            Wish::Evict(_) => Verdict::Dismissed(Dismissal {
+                cause: Cause::Dismissed,
+                description: "The application has ended this publish.".to_owned(),
+            }),
+            Wish::Insert { name, .. } => {
+                info!(
+                    name,
+                    "the application cannot send to this stream: its publisher has no RTMP connection"
+                );
+                return None;
+            }
             Wish::Call {
                 request: request @ 1..,
                 ..
@@ -92,8 +116,6 @@ impl Visitors {
             | Wish::OmitBandwidthDone
             | Wish::Limit(_)
             | Wish::Answer { .. }
-            | Wish::Insert { .. }
-            | Wish::Evict(_)
             | Wish::SecondObjects(_)
             | Wish::Forget => return None,
         };
@@ -123,6 +145,28 @@ impl Visitor {
         self.until(dismissal).await
     }
 
+    /// Calls `onPublish`, if the stream belongs to the visited instance.
+    pub fn announce(
+        self: &Arc<Self>,
+        stream: &StreamKey,
+        query: &str,
+        mode: &str,
+    ) -> Option<Announced> {
+        let (whole, instance) = (stream.to_string(), format!("{}/", self.at));
+        let name = whole.strip_prefix(&instance)?.to_owned();
+        self.tell(to_app::Event::Published(to_app::Published {
+            name: name.clone(),
+            query: query.to_owned(),
+            mode: mode.to_owned(),
+        }));
+        let visitor = self.clone();
+        Some(Announced { visitor, name })
+    }
+
+    fn tell(&self, event: to_app::Event) {
+        self.apps.send(self.number, Request::Event(event));
+    }
+
     async fn until<T>(&self, pick: impl Fn(Verdict) -> Option<T>) -> T {
         let mut verdicts = self.verdict.clone();
         loop {
@@ -139,7 +183,14 @@ impl Visitor {
 impl Drop for Visitor {
     fn drop(&mut self) {
         self.apps.visitors.verdicts().remove(&self.number);
-        let left = to_app::Event::Left(to_app::Left {});
-        self.apps.send(self.number, Request::Event(left));
+        self.tell(to_app::Event::Left(to_app::Left {}));
+    }
+}
+
+impl Drop for Announced {
+    fn drop(&mut self) {
+        let name = std::mem::take(&mut self.name);
+        self.visitor
+            .tell(to_app::Event::Unpublished(to_app::Unpublished { name }));
     }
 }

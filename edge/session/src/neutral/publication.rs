@@ -139,6 +139,7 @@ impl<A: Adapter> Client<A> {
                     if ingest.is_standing_by() {
                         info!(client, stream = %key, "standing by for another publisher");
                     }
+                    ingest.announce();
                     Outcome::Accepted
                 }
                 Event::Refused(Cause::NoOrigin) if self.context.settings.gate.is_read_only() => {

@@ -291,6 +291,8 @@ fn an_http_viewer_is_presented_to_the_script_unless_the_application_is_listed() 
             expected
         );
         assert_eq!(shown, usize::from(expected == "granted"));
+        let whip = Request::publish(caller(FAR, ""), chat.clone());
+        assert_eq!(word(&gate.admit(whip, at(0))), "script");
         let player = Caller::new(Peer::direct(FAR.parse().unwrap()), "");
         assert_eq!(
             word(&gate.admit(Request::play(player, chat), at(0))),
