@@ -114,6 +114,12 @@ pub(crate) struct Change {
     /// Viewers need no link.
     #[arg(long, conflicts_with = "private")]
     public: bool,
+    /// While it is private, also admit viewers with a token of your site.
+    #[arg(long)]
+    admit_tokens: bool,
+    /// While it is private, admit only viewers with a link.
+    #[arg(long, conflicts_with = "admit_tokens")]
+    no_admit_tokens: bool,
     /// Its page plays by WebRTC, well under a second behind the encoder.
     #[arg(long)]
     low_latency: bool,
@@ -315,6 +321,7 @@ impl Change {
             description: self.description.clone(),
             off_air_text: self.off_air_text.clone(),
             private: either(self.private, self.public),
+            admit_tokens: either(self.admit_tokens, self.no_admit_tokens),
             low_latency: either(self.low_latency, self.no_low_latency),
             record: either(self.record, self.no_record),
             keep_seconds: self.keep.map(|it| it.0),

@@ -52,7 +52,8 @@ export function sharing(name, urls) {
     const toggle = channel.private
       ? action("Make public", change, "Let everybody watch this channel and its recordings, without a share link?")
       : action("Make private", () => (!channel.live || confirm("Make the channel private? Viewers without a share link are disconnected.")) && change());
-    const meaning = channel.private ? "Only people with a share link see this channel and its recordings." : "Everybody can watch this channel and its recordings.";
+    const credential = channel.admit_tokens ? "a share link or a token of your site" : "a share link";
+    const meaning = channel.private ? `Only people with ${credential} see this channel and its recordings.` : "Everybody can watch this channel and its recordings.";
     const url = `${urls.web}${channel.page}`;
     show(
       status,

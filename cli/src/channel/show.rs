@@ -107,6 +107,9 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
             false => page,
         },
     );
+    if settings.private && settings.admit_tokens {
+        add("Tokens", "those of your site open it, too".to_owned());
+    }
     if settings.low_latency {
         add("Latency", "low: the page plays by WebRTC".to_owned());
     }

@@ -91,6 +91,8 @@ pub struct Gate {
     /// `None` until an origin has reported the rules for renditions.
     suffixes: Option<Vec<Suffixes>>,
     channels: BTreeMap<ChannelName, Visibility>,
+    /// The channels that tokens open while they are private.
+    admitting_tokens: BTreeSet<ChannelName>,
     /// Private channels that were deleted, and the uptime until which their streams stay closed.
     deleted: BTreeMap<ChannelName, Duration>,
     /// The applications with a deployed version. They have a script even before an origin has reported that.
@@ -116,6 +118,7 @@ impl Gate {
             scripts: None,
             suffixes: None,
             channels: BTreeMap::new(),
+            admitting_tokens: BTreeSet::new(),
             deleted: BTreeMap::new(),
             deployed: BTreeSet::new(),
             bans: Bans::default(),

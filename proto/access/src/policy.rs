@@ -90,7 +90,7 @@ pub struct AtOnce {
 }
 
 impl AtOnce {
-    fn new(most: u32, kind: &str, value: &str) -> Self {
+    pub(crate) fn new(most: u32, kind: &str, value: &str) -> Self {
         let what = issued::hash(&format!("{kind} {value}"));
         let what = what.iter().take(10);
         Self {

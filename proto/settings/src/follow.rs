@@ -166,6 +166,8 @@ pub struct ForGate {
     /// `None` revokes the key.
     keys: Vec<(String, Option<IssuedKey>)>,
     channels: Vec<(ChannelName, Option<Visibility>)>,
+    /// Whether each changed channel admits tokens.
+    tokens: Vec<(ChannelName, bool)>,
     deployed: Vec<(String, bool)>,
 }
 
@@ -188,6 +190,11 @@ impl ForGate {
                 row.after.map(visibility),
             ))
         });
+        let tokens = after.since(before, Channel::TABLE).filter_map(|row| {
+            let channel = row.after.and_then(|it| it.row::<Channel>());
+            let admits = channel.is_some_and(|it| it.settings.admit_tokens);
+            Some((row.path.key::<Channel>()?.parse().ok()?, admits))
+        });
         let deployed = after.since(before, Deployment::TABLE).filter_map(|row| {
             let current = row.after.and_then(|it| it.row::<Deployment>()?.current);
             Some((row.path.key::<Deployment>()?.to_owned(), current.is_some()))
@@ -199,6 +206,7 @@ impl ForGate {
                 .chain(set)
                 .collect(),
             channels: channels.collect(),
+            tokens: tokens.collect(),
             deployed: deployed.collect(),
         }
     }
@@ -214,6 +222,9 @@ impl ForGate {
         }
         for (name, visibility) in self.channels {
             is_less |= gate.set_channel(name, visibility, now);
+        }
+        for (name, admits) in self.tokens {
+            is_less |= gate.set_admits_tokens(name, admits);
         }
         for (app, is_deployed) in self.deployed {
             gate.set_deployed(&app, is_deployed);

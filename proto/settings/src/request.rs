@@ -197,7 +197,7 @@ impl Edit<'_, '_> {
             self.changed.record = row.record;
         }
         // An operator repeats such a request until all edges have confirmed it.
-        self.changed.concerns_edges = settings.private.is_some();
+        self.changed.concerns_edges = settings.private.or(settings.admit_tokens).is_some();
         row.settings = settings.apply(row.settings);
         self.store(&row);
     }

@@ -39,6 +39,7 @@ mechanisms! {
     Revocation => revocation,
     Expiry => expiry,
     ShareLink => share_link,
+    MemberToken => member_token,
     Quota => quota,
     Guessing => guessing,
 }
@@ -68,7 +69,7 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
             | Route::Objects(_)
             | Route::VodFile
             | Route::Deletion,
-            M::ShareLink,
+            M::ShareLink | M::MemberToken,
         ) => "a private channel limits who plays its stream and its recording",
         (Route::SrtPublish | Route::SrtPlay, M::WebOrigin) => "an SRT caller runs on no page",
         _ => return None,
@@ -460,6 +461,28 @@ fn share_link(column: &Column) {
                 link["id"].as_str().unwrap()
             ));
         }
+    });
+}
+
+/// An access rule allows everything, so only the private channels refuse.
+fn member_token(column: &Column) {
+    let stage = Stage::with_channels("");
+    let tokens = "[access.tokens]\nabout = ['play']\nkey_file = 'FOLDER/tokens.key'";
+    let edge = stage.edge(1, &(rule(ALL) + tokens));
+    let set = |flags: &str| {
+        for name in ["a", "rec"] {
+            stage.tell(&format!("channel set {name} {flags}"));
+        }
+    };
+    let [member, other] = [r#"["live/a","live/rec"]"#, r#"["live/other"]"#].map(|on| {
+        let claims = format!(r#"{{"may":["play"],"on":{on}}}"#);
+        Visitor::with(format!("token={}", token(&claims)))
+    });
+    set("--private --admit-tokens");
+    column.ends(&stage, &edge, &member, || {
+        column.refuses(&stage, &edge, &other);
+        column.refuses(&stage, &edge, &Visitor::default());
+        set("--no-admit-tokens");
     });
 }
 

@@ -1,5 +1,5 @@
-//! The step of the gate that protects private channels. Only a channel's links and previews open it: no rule, other key, token or
-//! webhook does.
+//! The step of the gate that protects private channels. A channel's links and previews open it, and tokens if the channel admits
+//! them. No rule, other key or webhook does.
 
 use std::time::Duration;
 
@@ -8,8 +8,8 @@ use model::StreamKey;
 use super::grant::{Basis, Terms};
 use super::rules::uptime_at;
 use super::{Caller, Cause, Gate, Knowledge, Now, Refusal, Sharing};
-use crate::Verb;
 use crate::channel::{ChannelName, Suffixes, Visibility, owner};
+use crate::{AtOnce, Refused, TokenFault, Verb};
 
 /// What a gate knows about the channel of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,6 +77,14 @@ impl Gate {
         before != visibility
     }
 
+    /// Sets whether tokens open a channel while it is private. Returns whether grants must be reviewed.
+    pub fn set_admits_tokens(&mut self, name: ChannelName, admits: bool) -> bool {
+        match admits {
+            true => self.admitting_tokens.insert(name),
+            false => self.admitting_tokens.remove(&name),
+        }
+    }
+
     /// Whether a secret is that of an operator's preview. This decides nothing: such plays are only left out of the audience.
     #[must_use]
     pub fn is_preview(&self, secret: &str) -> bool {
@@ -108,7 +116,13 @@ impl Gate {
                 "origin_unreachable",
                 UNCONFIRMED,
             )),
-            Privacy::Private(channel) => self.by_link(caller, stream, &channel, now),
+            Privacy::Private(channel) => {
+                self.by_link(caller, stream, &channel, now)
+                    .or_else(|refusal| {
+                        self.by_token(caller, stream, &channel, now)
+                            .unwrap_or(Err(refusal))
+                    })
+            }
         })
     }
 
@@ -153,6 +167,44 @@ impl Gate {
             None if caller.keys.is_empty() => Err(Refusal::new(Cause::Denied, "no_key", NO_LINK)),
             None => Err(Refusal::new(Cause::Denied, "wrong_key", WRONG_LINK)),
         }
+    }
+
+    /// `None` if the channel admits no tokens, or the client presents none.
+    fn by_token(
+        &self,
+        caller: &Caller,
+        stream: &StreamKey,
+        channel: &ChannelName,
+        now: Now,
+    ) -> Option<Result<Terms, Refusal>> {
+        let admits =
+            self.admitting_tokens.contains(channel) && self.policy.tokens.contains(&Verb::Play);
+        if !admits || caller.verified.is_empty() {
+            return None;
+        }
+        let (path, tokens) = (channel.path(), &caller.verified);
+        let valid = tokens
+            .iter()
+            .filter(|it| it.allows(Verb::Play, &path, now.unix));
+        let Some(token) = valid.max_by_key(|it| (it.until.is_none(), it.until)) else {
+            let fault = TokenFault::of(tokens, &path, now.unix, |it| it.may.contains(&Verb::Play));
+            let why = Refused::Token(Verb::Play, fault);
+            return Some(Err(Refusal::new(
+                Cause::Denied,
+                why.code(),
+                why.to_string(),
+            )));
+        };
+        Some(Ok(Terms {
+            basis: Basis::Rules,
+            stream: Some(stream.clone()),
+            until: token.until.map(|end| uptime_at(end, now)),
+            at_once: token
+                .at_once
+                .map(|most| AtOnce::new(most, "token", &token.id)),
+            sharing: Sharing::Private,
+            ..Terms::default()
+        }))
     }
 
     /// An origin without a majority may have missed that a channel became private. Such an origin is trusted only about

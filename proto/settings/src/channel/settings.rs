@@ -26,6 +26,8 @@ pub struct Settings {
     pub off_air_text: String,
     /// Viewers need a link.
     pub private: bool,
+    /// A private channel also admits viewers with a token that allows to play its stream.
+    pub admit_tokens: bool,
     /// The page plays by WebRTC.
     pub low_latency: bool,
     /// The age at which recording segments are removed. 0 keeps them; null leaves it to the configuration.
@@ -55,6 +57,9 @@ pub struct Changes {
     /// Viewers need a link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private: Option<bool>,
+    /// A private channel also admits viewers with a token that allows to play its stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admit_tokens: Option<bool>,
     /// The page plays by WebRTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub low_latency: Option<bool>,
@@ -77,6 +82,7 @@ impl Changes {
             description: new.description.unwrap_or(old.description),
             off_air_text: new.off_air_text.unwrap_or(old.off_air_text),
             private: new.private.unwrap_or(old.private),
+            admit_tokens: new.admit_tokens.unwrap_or(old.admit_tokens),
             low_latency: new.low_latency.unwrap_or(old.low_latency),
             keep_seconds: (new.keep_seconds).map_or(old.keep_seconds, |it| it.map(u64::from)),
         }
