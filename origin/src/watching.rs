@@ -1,5 +1,6 @@
 //! Connects the parts of an origin to its problems.
 
+mod backups;
 mod disks;
 
 use std::sync::Arc;
@@ -47,6 +48,12 @@ impl Watched {
             tasks,
         );
         tasks.spawn(boxed(config.admin.watch_tokens(problems)));
+        tasks.spawn(boxed(backups::watch(
+            self.raft.clone(),
+            self.lead.clone(),
+            self.reports.clone(),
+            problems.clone(),
+        )));
         tasks.spawn(boxed(follow_lead(
             self.raft.clone(),
             self.lead.clone(),

@@ -11,6 +11,7 @@ mod back_end;
 mod grant;
 mod key_set;
 mod loading;
+mod lockouts;
 pub mod offers;
 mod places;
 mod players;
@@ -167,8 +168,9 @@ impl Gate {
         self.0.config.send_replace(Arc::new(config));
     }
 
-    /// Reports rules that cannot be loaded, and the servers that they depend on.
+    /// Reports rules that cannot be loaded, the servers that they depend on, and clients that are locked out.
     pub fn inspect(&self, inspection: &mut Inspection) {
+        self.inspect_lockouts(inspection);
         if let Some(cause) = self.0.not_loaded.get() {
             inspection.find_here(Code::ConfigNotApplied, "access", &cause);
         }

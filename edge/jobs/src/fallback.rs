@@ -1,5 +1,6 @@
 //! Drives a fallback: watches its stream, keeps a clip ready, and publishes that while no encoder does.
 
+mod checks;
 mod clips;
 
 use std::convert::Infallible;
@@ -19,6 +20,7 @@ use relay::{Event, Output, Priority, SubscriptionId};
 use tokio::sync::watch;
 use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 
+pub(super) use self::checks::Checks;
 pub use self::clips::Clips;
 use self::clips::Ready;
 use super::job::Job;

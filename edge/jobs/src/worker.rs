@@ -78,6 +78,7 @@ pub struct Worker {
     ffmpeg_checked: Option<Instant>,
     /// The running check of FFmpeg, which returns the name of a rule that needs FFmpeg, and why FFmpeg cannot be used.
     ffmpeg_check: JoinSet<(String, Option<String>)>,
+    fallback_checks: fallback::Checks,
 }
 
 type Rules = Arc<BTreeMap<String, About>>;
@@ -240,6 +241,7 @@ impl Worker {
             plan: None,
             ffmpeg_checked: None,
             ffmpeg_check: JoinSet::new(),
+            fallback_checks: fallback::Checks::default(),
         };
         worker.configure(rules);
         worker
@@ -346,6 +348,7 @@ impl Worker {
                 }
             }
             self.check_ffmpeg(&directory.catalog().rules);
+            self.check_fallbacks(&directory.catalog().rules);
             reports.send_replace(self.report());
         }
     }
@@ -483,6 +486,20 @@ impl Worker {
         let (context, rule) = (self.context.clone(), rule.name.clone());
         let check = async move { (rule, ffmpeg::check(&context.settings).await.err()) };
         self.ffmpeg_check.spawn(node::task::boxed(check));
+    }
+
+    fn check_fallbacks(&mut self, rules: &[About]) {
+        let is_own = |it: &&About| it.kind == Kind::Fallback && self.report.is_worker;
+        let own = rules.iter().filter(is_own).map(|about| {
+            let configured = self
+                .configured
+                .get(&about.name)
+                .map(|it| it.definition.slate.clone());
+            let settings = configured.unwrap_or_else(|| jobs::fallback::Settings::of_rule(about));
+            (about.name.clone(), settings)
+        });
+        self.fallback_checks.update(own.collect(), &self.context);
+        self.report.unusable_fallbacks = self.fallback_checks.failures();
     }
 
     fn note_ffmpeg(&mut self, rule: &str, lacks: Option<String>) {

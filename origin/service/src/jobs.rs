@@ -14,7 +14,7 @@ use fabric::v1::JobMessage;
 use fabric::v1::jobs_server::{Jobs, JobsServer};
 use jobs::limits::REPORT_EVERY;
 use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
-use jobs::{Definition, Reason, Rule, Scheduler};
+use jobs::{Definition, Obstacle, Reason, Rule, Scheduler};
 use model::{LogIndex, StreamKey, VhostName};
 use node::shutdown::Drain;
 use parking_lot::{Mutex, MutexGuard};
@@ -146,10 +146,10 @@ impl Service {
         state.scheduler.list().into_iter().map(Into::into).collect()
     }
 
-    /// The jobs that a limit or a back-off keeps from starting.
+    /// The jobs that a limit or a back-off keeps from starting, and the rules that are not ready for a broadcast.
     pub fn held_back(&self) -> Vec<HeldBack> {
-        let all = self.state().scheduler.shortfalls().into_iter();
-        all.map(|it| HeldBack {
+        let scheduler = &self.state().scheduler;
+        let limited = scheduler.shortfalls().into_iter().map(|it| HeldBack {
             code: match it.reason {
                 Reason::Jobs => Code::JobLimit,
                 Reason::ViewersJobs | Reason::Trials => Code::DemandLimited,
@@ -157,8 +157,17 @@ impl Service {
             },
             subject: Subject::job(&it.id.rule, &it.id.stream),
             cause: it.cause,
-        })
-        .collect()
+        });
+        let unready = scheduler.unready().into_iter().map(|it| HeldBack {
+            code: match it.obstacle {
+                Obstacle::Paused => Code::PushPaused,
+                Obstacle::NoWorker => Code::RuleUnready,
+                Obstacle::Media => Code::FallbackUnready,
+            },
+            subject: Subject::job(&it.rule.name, it.rule.streams.as_str()),
+            cause: it.cause,
+        });
+        limited.chain(unready).collect()
     }
 
     /// The jobs that have lost their rule together with an edge within this time, with the reason.

@@ -16,6 +16,7 @@ mod channels;
 mod disclosure;
 mod grant;
 mod guesses;
+mod lockouts;
 mod pending;
 mod refusal;
 mod request;
@@ -37,6 +38,7 @@ pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
 use self::grant::{Basis, Granted};
 pub use self::grant::{Grant, Sharing};
 use self::guesses::{Guesses, Turn};
+pub use self::lockouts::{Closed, OldKey};
 use self::pending::{Case, Need};
 pub use self::pending::{Pending, Step};
 pub use self::refusal::{Cause, Refusal};
@@ -100,6 +102,8 @@ pub struct Gate {
     bans: Bans,
     publishes: Option<Rates<IpAddr, Duration>>,
     guesses: Guesses,
+    /// The refused publishes with outdated secrets, by the name of the key.
+    old_keys: BTreeMap<String, OldKey>,
 }
 
 /// Addresses that each rate limit counts at a time: more than ask within some seconds.
@@ -124,6 +128,7 @@ impl Gate {
             bans: Bans::default(),
             publishes: (publishes > 0).then(|| Rates::new(publishes, ADDRESSES_MAX)),
             guesses: Guesses::new(settings.guesses_per_second),
+            old_keys: BTreeMap::new(),
         }
     }
 
@@ -138,8 +143,16 @@ impl Gate {
     /// Goes on with a request after its answer was recorded, its time has come, or the gate has changed.
     pub fn resume<A>(&mut self, mut pending: Pending<A>, now: Now) -> Step<A> {
         match self.advance(&mut pending.case, now) {
-            Ok(need) => pending.into_step(need),
-            Err(refusal) => Step::Refused(refusal),
+            Ok(need) => {
+                if let Need::Nothing(terms) = &need {
+                    self.note_granted(&pending.case.asked, terms);
+                }
+                pending.into_step(need)
+            }
+            Err(refusal) => {
+                self.note_refused(&pending.case.asked, now);
+                Step::Refused(refusal)
+            }
         }
     }
 

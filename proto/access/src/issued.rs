@@ -29,7 +29,7 @@ pub struct IssuedKey {
     pub on: Pattern,
     /// The public name of the stream that is published with it.
     pub public: Option<String>,
-    /// The secrets that are valid, each with its end: the time since 1970.
+    /// The secrets, each with its end: the time since 1970. The end of a secret that was replaced at once is zero.
     pub secrets: Vec<(Hash, Option<Duration>)>,
     /// How many streams may be published and played with it at a time.
     pub at_once: Option<u32>,
@@ -73,6 +73,8 @@ impl Presented {
 pub struct IssuedKeys {
     by_name: BTreeMap<String, Arc<IssuedKey>>,
     by_secret: HashMap<Hash, Arc<IssuedKey>>,
+    /// The secrets that were replaced without a grace period. They are apart, because another key may have one of them now.
+    by_replaced_secret: HashMap<Hash, Arc<IssuedKey>>,
     /// How many keys are about connections.
     for_connections: usize,
 }
@@ -93,8 +95,8 @@ impl IssuedKeys {
         let had_other = self.revoke(&key.name);
         self.for_connections += usize::from(key.is_for_connections());
         let key = Arc::new(key);
-        for (secret, _) in &key.secrets {
-            self.by_secret.insert(*secret, key.clone());
+        for (secret, until) in &key.secrets {
+            self.index(*until).insert(*secret, key.clone());
         }
         self.by_name.insert(key.name.clone(), key);
         had_other
@@ -106,17 +108,35 @@ impl IssuedKeys {
             return false;
         };
         self.for_connections -= usize::from(key.is_for_connections());
-        for (secret, _) in &key.secrets {
+        for (secret, until) in &key.secrets {
+            let index = self.index(*until);
             // Another key may have the same secret.
-            if self
-                .by_secret
-                .get(secret)
-                .is_some_and(|it| Arc::ptr_eq(it, &key))
-            {
-                self.by_secret.remove(secret);
+            if index.get(secret).is_some_and(|it| Arc::ptr_eq(it, &key)) {
+                index.remove(secret);
             }
         }
         true
+    }
+
+    fn index(&mut self, until: Option<Duration>) -> &mut HashMap<Hash, Arc<IssuedKey>> {
+        match until == Some(Duration::ZERO) {
+            true => &mut self.by_replaced_secret,
+            false => &mut self.by_secret,
+        }
+    }
+
+    /// The key that had this secret, if the secret is no longer valid at `now`.
+    pub(crate) fn find_outdated(&self, secret: &str, now: Duration) -> Option<Arc<IssuedKey>> {
+        match self.find(secret) {
+            Some(found) => found.until.is_some_and(|it| it <= now).then_some(found.key),
+            None => self.by_replaced_secret.get(&hash(secret)).cloned(),
+        }
+    }
+
+    /// The keys that allow to play and are no links.
+    pub(crate) fn for_viewers(&self) -> impl Iterator<Item = &IssuedKey> {
+        let all = self.by_name.values().map(|it| &**it);
+        all.filter(|it| it.link.is_none() && it.may.contains(&Verb::Play))
     }
 
     /// Whether a key allows to read, write or peer.

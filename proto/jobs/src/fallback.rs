@@ -27,6 +27,8 @@ pub const DEFAULT_RULE: &str = "default-fallback";
 const DURATION: Duration = Duration::from_mins(10);
 /// The beginning of the [`About::target`] of a fallback that is another stream.
 const STREAM: &str = "stream ";
+/// The same for a file.
+const FILE: &str = "file ";
 
 /// What a rule says about its fallback. With none of the first four, the fallback is a neutral image.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +57,20 @@ impl Settings {
         *self == Self::default()
     }
 
+    /// The image or the file of a rule for a fallback, as far as workers know them before they have its job.
+    #[must_use]
+    pub fn of_rule(rule: &About) -> Self {
+        Self {
+            file: rule
+                .target
+                .strip_prefix(FILE)
+                .unwrap_or_default()
+                .to_owned(),
+            image: rule.image.clone(),
+            ..Self::default()
+        }
+    }
+
     /// Whether the fallback is an image of the operator.
     #[must_use]
     pub const fn has_image(&self) -> bool {
@@ -72,7 +88,7 @@ impl Settings {
     /// See [`About::target`].
     pub(crate) fn target(&self) -> String {
         match (only(&self.file), only(&self.stream)) {
-            (Some(file), _) => format!("file {file}"),
+            (Some(file), _) => format!("{FILE}{file}"),
             (_, Some(stream)) => format!("{STREAM}{stream}"),
             _ if self.has_image() => "image".to_owned(),
             _ => "neutral image".to_owned(),

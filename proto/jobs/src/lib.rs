@@ -62,4 +62,4 @@ pub use catalog::Catalog;
 pub use retries::{BUSY, Retries, is_busy};
 pub use rule::{About, Definition, Invalid, Kind, Rule, Streams};
 pub use runner::Runner;
-pub use scheduler::{Listed, Reason, Scheduler, Shortfall};
+pub use scheduler::{Listed, Obstacle, Reason, Scheduler, Shortfall, Unready};

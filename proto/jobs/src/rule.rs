@@ -116,6 +116,9 @@ pub struct About {
     pub prefers_ffmpeg: bool,
     /// See [`Definition::renditions`].
     pub renditions: Renditions,
+    /// See [`fallback::Settings::image`].
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub image: String,
     /// For [`Kind::Exchange`], the hash of its group and its stream. It is in no report and no plan.
     #[serde(skip)]
     pub group: String,
@@ -308,6 +311,7 @@ impl Rule {
                 || is_fallback && definition.slate.needs_ffmpeg(),
             prefers_ffmpeg: is_pull && !is_rtmp || !definition.slate.file.is_empty(),
             renditions: definition.renditions.clone(),
+            image: definition.slate.image.clone(),
             group: String::new(),
         };
         Ok(Self {
@@ -382,6 +386,7 @@ impl About {
             needs_ffmpeg: false,
             prefers_ffmpeg: false,
             renditions: Renditions::default(),
+            image: String::new(),
             group: String::new(),
         }
     }

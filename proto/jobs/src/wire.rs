@@ -33,6 +33,9 @@ pub struct Report {
     pub lacks_ffmpeg: Option<String>,
     /// Its FFmpeg is not installed. Unlike `lacks_ffmpeg`, this is known before a rule needs FFmpeg.
     pub misses_ffmpeg: bool,
+    /// The rules for fallbacks whose image or file this worker cannot read, with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub unusable_fallbacks: BTreeMap<String, String>,
     /// How many streams it may transcode.
     pub transcodes: usize,
     /// The hosts that rules from the API may name.

@@ -107,6 +107,11 @@ codes! {
         OnBackup "on_backup" Warning "Repair or start the main encoder. The stream returns to it by itself.",
         /// A source on [standby](docs/on-air.md) is connected, but sends nothing, so it cannot go on air.
         StandbySilent "standby_silent" Warning "Check that encoder or camera, and its network.",
+        /// A [backup encoder](docs/on-air.md) has left while its stream is on air. The problem ends with the broadcast, or
+        /// after `problems.remember`.
+        BackupLeft "backup_left" Warning "Start the backup encoder again, and turn on its automatic reconnect.",
+        /// An encoder keeps trying to publish with a [key](docs/access.md#keys) that was replaced or has expired.
+        OldKey "old_key" Warning "Enter the current key in the encoder. If the encoder is not yours, ban its address.",
         /// The [fallback](docs/on-air.md#add-a-fallback) is on air, because no encoder sends.
         FallbackOnAir "fallback_on_air" Critical "Repair or start an encoder. To end the broadcast instead, run selvage kick with the name of the stream.",
         /// No origin accepts the stream from the publisher's edge.
@@ -144,6 +149,13 @@ codes! {
         JobLimit "job_limit" Critical "Remove or narrow rules, or look for a loop through another server.",
         /// No [worker](docs/jobs.md#workers) can run the job, or the last edge with its rule is gone.
         NoWorker "no_worker" Critical "Start an edge with jobs.worker = true that has the rule, allows its host, and has FFmpeg if the rule needs it.",
+        /// A rule has no job now, and no [worker](docs/jobs.md#workers) could run one when its stream goes on air.
+        RuleUnready "rule_unready" Warning "Start an edge with jobs.worker = true that has the rule, allows its host, and has FFmpeg if the rule needs it.",
+        /// A worker cannot read the image or the file of a [fallback](docs/on-air.md#add-a-fallback), or cannot encode the
+        /// default fallback.
+        FallbackUnready "fallback_unready" Warning "Put the image or the file where the rule expects it, or repair FFmpeg at the worker.",
+        /// A push is paused, because it is from a [backup](docs/backups.md#restore).
+        PushPaused "push_paused" Warning "Make sure that the original server no longer sends, and run selvage push start with the name of the rule. Or remove the rule.",
         /// An SRT handshake has failed, because the passphrases differ.
         WrongPassphrase "wrong_passphrase" Warning "Set the same passphrase in the encoder and in the URL of the rule.",
     }
@@ -230,6 +242,9 @@ codes! {
         /// A configuration file, a key file or a certificate has
         /// [changed](docs/configuration.md#changes-while-a-node-runs), and the change is not in effect.
         ConfigNotApplied "config_not_applied" Warning "Correct the file, or restart the node if the cause says so.",
+        /// The [access rules](docs/access.md#rules) of an edge refuse every viewer of a public channel, or the tokens that a
+        /// private channel admits.
+        ChannelClosed "channel_closed" Warning "Allow play for the stream in the access rules, or change the channel's setting.",
         /// A public port accepts the admin token without TLS.
         AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
         /// The [authorization webhook](docs/back-ends.md) or the key set for tokens does not answer.

@@ -19,7 +19,7 @@ pub struct Lead {
     pub published: BTreeMap<String, Published>,
     /// The jobs that no worker can run, with the reason.
     pub unserved: Vec<(Subject, String)>,
-    /// The jobs that a limit or a back-off keeps from starting.
+    /// The jobs that a limit or a back-off keeps from starting, and the rules that are not ready for a broadcast.
     pub held: Vec<HeldBack>,
 }
 
@@ -168,7 +168,9 @@ impl Peers {
                 .confirm = stall;
         }
         for it in &lead.held {
-            let confirm = inspection.settings.stall / 2;
+            // A worker that restarts must not raise a problem.
+            let confirm =
+                inspection.settings.stall / if it.code == Code::RuleUnready { 1 } else { 2 };
             inspection
                 .find(it.code, it.subject.clone(), &it.cause)
                 .confirm = confirm;

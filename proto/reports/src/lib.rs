@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+mod backups;
 pub mod compat;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
@@ -30,6 +31,7 @@ mod survey;
 mod view;
 pub mod viewers;
 
+pub use self::backups::Backups;
 pub use self::overview::overview;
 pub use self::roster::{ConnectionId, Progress, REQUESTS_MAX, Roster};
 pub use self::survey::{ANSWER_TIMEOUT, Survey};

@@ -46,7 +46,8 @@ pub struct Key {
     /// When the key expires.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
-    /// The secret before the last rotation, and until when that secret is valid.
+    /// The secret before the last rotation, and until when that secret is valid. An invalid one stays, so that edges
+    /// recognize an encoder that still has it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub former: Option<(SecretHash, u64)>,
     /// How many streams may be published and played with the key at a time; 0 is any number.
@@ -74,7 +75,8 @@ impl Key {
     /// Rotating twice to the same secret keeps the first grace period, so that a request can be repeated.
     pub(crate) fn rotate(&mut self, hash: SecretHash, former_until: u64, now: u64) {
         if self.hash != hash {
-            self.former = (now < former_until).then_some((self.hash, former_until));
+            // With 0, the secret is invalid also at an edge whose clock is behind.
+            self.former = Some((self.hash, if now < former_until { former_until } else { 0 }));
             self.hash = hash;
         }
     }

@@ -131,6 +131,9 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
     server.api.until("/channels/choir", |it| {
         it["title"] == "Choir" && it["destinations"][0]["paused"] == true
     });
+    server.api.until("/channels/choir", |it| {
+        it["problems"].to_string().contains("push_paused")
+    });
     assert_eq!(view(server.rtmp, "/selvage/poster/live/choir").status, 403);
     let poster = view(server.rtmp, &format!("/selvage/poster/live/choir?{query}"));
     assert!(

@@ -8,7 +8,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use jobs::fallback::{Clip, Collector, DEFAULT_RULE, Format, Settings};
+use jobs::fallback::{Clip, Collector, Format, Settings};
 use jobs::fallback_encoding::{self, Input};
 use jobs::limits::STALL;
 use jobs::memory::{Price, Size};
@@ -18,11 +18,12 @@ use node::task::{Boxed, boxed};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
-use tracing::info;
 
 use crate::ffmpeg::{self, Ffmpeg, Launch};
-use crate::job::Job;
+use crate::job::{Context, Job};
 use crate::permits::BufferPermit;
+use edge_access::{Grant, Play};
+use edge_cluster::library::Found;
 use edge_observe::trace::Fault;
 
 /// Bytes of an image file.
@@ -79,14 +80,6 @@ pub(super) async fn keep_ready(
 async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
     let mut failures = 0;
     while let Err(failure) = prepare(job, format, ready).await {
-        if job.rule.about.name == DEFAULT_RULE {
-            info!(
-                stream = job.stream.path(),
-                why = failure.message,
-                "the stream has no default fallback"
-            );
-            return pending().await;
-        }
         match job.status().state == State::Running {
             true => job.report(failure),
             false => job.fail(failure),
@@ -160,13 +153,29 @@ impl Shelf {
 }
 
 async fn of_image(job: &Job, format: Format) -> Result<Prepared, Failure> {
-    let settings = &job.rule.definition.slate;
+    let mut permit = job.buffer_permit();
+    let (input, file) = read_image(&job.context, &job.rule.definition.slate).await?;
+    permit.cover(file.len())?;
+    encode(job, input, file, format).await
+}
+
+/// Checks that the image or the file of a fallback can be read.
+pub(super) async fn check(context: &Context, settings: &Settings) -> Result<(), Failure> {
+    match settings.has_image() {
+        true => read_image(context, settings).await.map(drop),
+        false => find_file(context, &settings.file).await.map(drop),
+    }
+}
+
+async fn read_image(
+    context: &Context,
+    settings: &Settings,
+) -> Result<(Input<'static>, Bytes), Failure> {
     let unusable =
         |why: &str| Failure::new("fallback", &format!("the image cannot be used: {why}"));
-    let named = || Some(job.context.settings.images.as_ref()?.join(&settings.image));
+    let named = || Some(context.settings.images.as_ref()?.join(&settings.image));
     let path = settings.image_path.clone().or_else(named);
     let path = path.ok_or_else(|| unusable("jobs.images is not set at the worker"))?;
-    let mut permit = job.buffer_permit();
     let file = node::task::spawn_blocking(move || {
         read(&path).map_err(|why| format!("{}: {why}", path.display()))
     })
@@ -174,9 +183,8 @@ async fn of_image(job: &Job, format: Format) -> Result<Prepared, Failure> {
     let file = file
         .unwrap_or_else(|why| Err(why.to_string()))
         .map_err(|why| unusable(&why))?;
-    permit.cover(file.len())?;
     let input = Input::of_image(&file).ok_or_else(|| unusable("it is neither PNG nor JPEG"))?;
-    encode(job, input, file, format).await
+    Ok((input, file))
 }
 
 fn read(path: &Path) -> std::io::Result<Bytes> {
@@ -217,21 +225,28 @@ async fn of_file(
     }
 }
 
+fn unusable_file(name: &str, why: &str) -> Failure {
+    Failure::new(
+        "fallback",
+        &format!("the file {name} cannot be used: {why}"),
+    )
+}
+
+/// The segments of a VOD file or a recording, and the grant that opens them.
+async fn find_file(context: &Context, name: &str) -> Result<(Grant<Play>, Found), Failure> {
+    let grant = super::grant(name).ok_or_else(|| unusable_file(name, "its name is invalid"))?;
+    let found = context.recordings.find(&grant).await;
+    if found.timeline.entries().is_empty() {
+        let why = found.why_nothing(context.streams.is_cut_off());
+        return Err(unusable_file(name, &why.text));
+    }
+    Ok((grant, found))
+}
+
 async fn load(job: &Job) -> Result<Prepared, Failure> {
     let (name, recordings) = (&job.rule.definition.slate.file, &job.context.recordings);
-    let unusable = |why: &str| {
-        Failure::new(
-            "fallback",
-            &format!("the file {name} cannot be used: {why}"),
-        )
-    };
-    let grant = super::grant(name).ok_or_else(|| unusable("its name is invalid"))?;
-    let found = recordings.find(&grant).await;
-    if found.timeline.entries().is_empty() {
-        return Err(unusable(
-            &found.why_nothing(job.context.streams.is_cut_off()).text,
-        ));
-    }
+    let unusable = |why: &str| unusable_file(name, why);
+    let (grant, found) = find_file(&job.context, name).await?;
     let mut growing = Growing::new(job);
     for entry in found.timeline.entries() {
         let loaded = recordings.load(&grant, &entry.piece).await;

@@ -2,9 +2,10 @@
 
 use problems::job::{Activity, Progress};
 use problems::link::Figures;
-use problems::{Inspection, Subject};
+use problems::{Code, Inspection, Subject};
 
 use super::Runner;
+use crate::fallback::DEFAULT_RULE;
 use crate::retries::BUSY;
 use crate::rule::Kind;
 use crate::wire::{Role, State};
@@ -38,7 +39,15 @@ impl Runner {
             wrong_passphrases,
         };
         let subject = || Subject::job(&status.id.rule, &status.id.stream);
+        let before = inspection.findings.len();
         progress.watch.inspect(&counted, &subject, inspection);
+        // No operator has asked for the default fallback, so its failure is not critical.
+        if let Some(finding) = inspection.findings.get_mut(before)
+            && finding.code == Code::JobFailed
+            && status.id.rule == DEFAULT_RULE
+        {
+            finding.code = Code::FallbackUnready;
+        }
         if let Some(link) = status.srt {
             let figures = Figures {
                 latency_ms: link.latency_ms,

@@ -14,6 +14,7 @@ mod fallback;
 mod machines;
 mod pulls;
 mod pushes;
+mod readiness;
 mod rules;
 mod runner;
 mod secrets;
