@@ -440,6 +440,11 @@ impl Driver {
                         if let Effect::Claim(claim::Effect::Stream { key, state }) = effect {
                             self.hub.ledger_changed(key, state, now);
                         }
+                        // An origin that restarts without a majority applies only the entries that its disk knows
+                        // to be committed. Without a new channel or deployment, it would let edges admit everybody.
+                        if let Effect::Tables(ledger::tables::Effect::Transacted { .. }) = effect {
+                            self.worker.flush();
+                        }
                         self.questions
                             .applied(effect, self.member.ledger(), &self.raft);
                     }

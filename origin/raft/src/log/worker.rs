@@ -187,7 +187,7 @@ impl<T: Send + 'static> Worker<T> {
                 Job::Write { ticket, write }
             }
             job @ (Job::Write { .. } | Job::Save(_)) => {
-                self.pass_lazy();
+                self.pass_lazy(true);
                 job
             }
         };
@@ -216,11 +216,16 @@ impl<T: Send + 'static> Worker<T> {
 }
 
 impl<T> Worker<T> {
-    fn pass_lazy(&mut self) {
+    /// Makes the last lazy write durable without waiting for the next entry.
+    pub fn flush(&mut self) {
+        self.pass_lazy(false);
+    }
+
+    fn pass_lazy(&mut self, lazy: bool) {
         if let Some((ticket, hard_state)) = self.lazy.take() {
             let write = Write {
                 hard_state: Some(hard_state),
-                lazy: true,
+                lazy,
                 ..Write::default()
             };
             let _ = self.tasks.send(Task::Job(Job::Write { ticket, write }));
@@ -230,7 +235,7 @@ impl<T> Worker<T> {
 
 impl<T> Drop for Worker<T> {
     fn drop(&mut self) {
-        self.pass_lazy();
+        self.pass_lazy(true);
         self.stopping.store(true, Ordering::Relaxed);
         let _ = self.tasks.send(Task::End);
     }

@@ -56,7 +56,7 @@ fn queued_writes_share_one_sync() {
 }
 
 #[test]
-fn a_lazy_hard_state_is_written_with_the_next_entry_or_at_the_end() {
+fn a_lazy_hard_state_is_written_with_the_next_entry_on_request_or_at_the_end() {
     let disk = Ram::new();
     let (done, mut told) = unbounded_channel();
     let lazy = |ticket, text: &'static str| Job::Write {
@@ -79,7 +79,12 @@ fn a_lazy_hard_state_is_written_with_the_next_entry_or_at_the_end() {
         segment.windows(text.len()).any(|it| it == text.as_bytes())
     };
     assert!(is_written("second") && !is_written("first"));
-    worker.submit(lazy(4, "last"));
+    worker.submit(lazy(4, "flushed"));
+    worker.flush();
+    let written = told.blocking_recv();
+    assert!(matches!(written, Some(Done::Written { ticket: 4, .. })));
+    assert!(is_written("flushed"));
+    worker.submit(lazy(5, "last"));
     assert!(!is_written("last"));
     drop(worker.finish());
     assert!(is_written("last"));
