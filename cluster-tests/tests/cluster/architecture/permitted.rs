@@ -144,7 +144,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("cli", &[
         "amf", "api", "archive", "cli-bench", "cli-exit", "client", "edge", "fabric", "flv", "model",
         "node", "node-admin", "node-allocator", "origin", "problems", "recording", "rtmp", "segment",
-        "session",
+        "session", "settings",
     ]),
     // Tests.
     ("netlab", &[]),
