@@ -239,3 +239,47 @@ fn an_origin_of_the_previous_release_gets_no_entries_after_the_migration() {
     let status = command(origin.addr, &["status"]).stdout;
     assert!(status.contains("learner"), "{status}");
 }
+
+#[test]
+fn edges_do_not_ask_an_origin_that_has_missed_the_migration() {
+    let (earlier, addrs) = (Launch::earlier(), ports::free(3));
+    let mut origins = [0, 1, 2].map(|it| Node::founding_as(&earlier, it, &addrs, &[]));
+    for origin in &origins {
+        until_ok(SOON, || origin.readiness());
+    }
+    origins[..2].iter_mut().for_each(Update::replace);
+    origins[2].process.kill();
+    let folder = tempfile::tempdir().unwrap();
+    let token = folder.path().join("token");
+    std::fs::write(&token, TOKEN).unwrap();
+    let config = Settings::new(&format!(
+        "[admin]\nlisten = '{}'\ntoken_file = {token:?}\n",
+        ports::any()
+    ));
+    let mut edge = Node::edge(0, &addrs, &config.args());
+    until("the settings are migrated", 2 * SOON, || {
+        origins
+            .iter()
+            .any(|it| it.process.stderr().contains(MIGRATED))
+    });
+    let api = Api {
+        addr: edge.process.listening(&edge.id, "admin"),
+        token: TOKEN.to_owned(),
+    };
+    api.until("/channels", |_| true);
+    api.must(r#"POST /channels {"name":"fresh"}"#);
+
+    origins[2].start_again();
+    until("the old origin hears the leader", SOON, || {
+        origins[2]
+            .process
+            .stderr()
+            .contains("update this origin to release")
+    });
+    until("the edge has a link to each origin", SOON, || {
+        edge.links() == 3
+    });
+    for _ in 0..50 {
+        assert_eq!(api.must("GET /channels")["channels"][0]["name"], "fresh");
+    }
+}
