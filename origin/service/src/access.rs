@@ -238,7 +238,8 @@ fn check_name(name: &str) -> Result<(), Status> {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
     let is_name =
         !name.is_empty() && name.chars().all(is_plain) && name.chars().count() <= NAME_MAX;
-    if !is_name || Network::from_str(name).is_ok() {
+    // A URL cannot name a key that consists of dots.
+    if !is_name || name.chars().all(|it| it == '.') || Network::from_str(name).is_ok() {
         return Err(Status::invalid_argument(format!(
             "the name of a key has up to {NAME_MAX} letters, digits, -, _, . and @, and is no address"
         )));

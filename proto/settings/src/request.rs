@@ -203,7 +203,8 @@ impl Edit<'_, '_> {
     }
 
     fn delete(&mut self, row: Channel, checked: &Settings) -> Result<(), Refusal> {
-        if row.settings != *checked {
+        let decisive = |it: &Settings| (it.private, it.keep_seconds);
+        if decisive(&row.settings) != decisive(checked) {
             let why = format!("{} was changed meanwhile: try again", self.name);
             return Err(Refusal::Refused(why));
         }

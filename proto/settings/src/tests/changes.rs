@@ -141,8 +141,14 @@ fn of_two_concurrent_requests_that_contradict_each_other_one_has_a_conflict() {
 }
 
 #[test]
-fn a_channel_that_became_private_after_the_check_is_not_deleted() {
+fn a_channel_that_became_private_after_the_check_is_not_deleted_but_a_renamed_one_is() {
     let mut log = Log::migrated();
+    log.create("b", false);
+    let checked = crate::channel::Settings {
+        title: "Former".to_owned(),
+        ..Default::default()
+    };
+    log.change("b", &Change::Delete { checked }).unwrap();
     log.create("a", true);
     let checked = Default::default();
     assert!(log.change("a", &Change::Delete { checked }).is_err());
