@@ -74,7 +74,7 @@ pub(crate) enum Command {
     /// Show an image, a file or another stream while the encoder is gone.
     #[command(subcommand)]
     Fallback(One<jobs::Fallback>),
-    /// List the recorded broadcasts. `selvage record` names, hides, exports and deletes them.
+    /// List the recorded broadcasts. `selvage broadcast` names, hides, trims and deletes them.
     Sessions(Named),
     /// Show the peak, the hours watched and the viewers over time of its broadcasts.
     Audience {
@@ -114,6 +114,9 @@ pub(crate) struct Change {
     /// Viewers need no link.
     #[arg(long, conflicts_with = "private")]
     public: bool,
+    /// Also make its past private broadcasts public. Otherwise they still need a link.
+    #[arg(long, conflicts_with = "private")]
+    open_broadcasts: bool,
     /// While it is private, also admit viewers with a token of your site.
     #[arg(long)]
     admit_tokens: bool,
@@ -321,6 +324,7 @@ impl Change {
             description: self.description.clone(),
             off_air_text: self.off_air_text.clone(),
             private: either(self.private, self.public),
+            open_broadcasts: self.open_broadcasts.then_some(true),
             admit_tokens: either(self.admit_tokens, self.no_admit_tokens),
             low_latency: either(self.low_latency, self.no_low_latency),
             record: either(self.record, self.no_record),

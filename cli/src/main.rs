@@ -3,6 +3,7 @@
 mod app;
 mod audience;
 mod backup;
+mod broadcast;
 mod call;
 mod channel;
 mod cluster;
@@ -59,6 +60,9 @@ enum Command {
     /// Run channels: titles, keys, share links, recording and destinations.
     #[command(subcommand)]
     Channel(Box<channel::Command>),
+    /// List, name, hide, end, trim and delete single broadcasts.
+    #[command(subcommand)]
+    Broadcast(Box<broadcast::Command>),
     /// List the live streams, with warnings about their encoders.
     Streams(inspect::Flags),
     /// List publishers and viewers, with their IDs, addresses and key names.
@@ -144,6 +148,7 @@ fn main() -> ExitCode {
         Command::Init(flags) => init::main(&flags),
         Command::Doctor(flags) => doctor::main(&flags),
         Command::Channel(command) => channel::main(&command),
+        Command::Broadcast(command) => broadcast::main(&command),
         Command::Streams(flags) => inspect::streams(&flags),
         Command::Clients(flags) => inspect::clients(&flags),
         Command::Audience(flags) => audience::main(&flags),

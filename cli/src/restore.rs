@@ -19,6 +19,10 @@ use crate::backup::stored::{self, Bases, Stored};
 use crate::columns::{optional, text};
 use cli_exit::{self as exit, Failure};
 
+/// The names of segments say only who could watch them when they were recorded.
+const REOPENED: &str = "broadcasts that were public when they were recorded are public again if they were hidden, \
+    made private, trimmed or deleted after this backup: check `selvage broadcast list` and `selvage channel list`";
+
 /// Make the data folder of a server, or of the first origin of a new cluster, from a backup.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]
@@ -229,6 +233,7 @@ impl Run<'_> {
             .map(|it| it.data().display().to_string());
         if let Some(folders) = self.folders {
             warnings.extend(folders.commit(state, self.token.as_deref())?);
+            warnings.push(REOPENED.to_owned());
         }
         let has_media = manifest.has_media && !self.flags.no_media;
         let answer = json!({

@@ -172,6 +172,7 @@ async fn read_lead(
         raft.status(false).await.ok()?,
         raft.streams(usize::MAX).await.ok()?,
     );
+    let is_alone = status.members.len() == 1;
     let others = status
         .members
         .into_iter()
@@ -195,10 +196,15 @@ async fn read_lead(
             )
         });
     let unserved = reports.view_now().await.jobs_without_worker();
+    let (published, mut held) = (published.collect(), jobs.held_back());
+    // Beside other origins, the edges outlast a restart and report their lost publishers.
+    if is_alone {
+        held.extend(jobs.interrupted(&published));
+    }
     Some(Lead {
         origins: others.map(|it| (it.name, it.active)).collect(),
-        published: published.collect(),
+        published,
         unserved: [unserved, jobs.orphans(remember)].concat(),
-        held: jobs.held_back(),
+        held,
     })
 }

@@ -90,7 +90,12 @@ impl Named {
 
     async fn change(&self, body: SessionChange, done: &str, admin: &Admin) -> Result<(), Failure> {
         let (id, query) = self.address();
+        let shows = body.hidden == Some(false);
         let answer = admin.ask(ChangeSession { id, query, body }).await?;
+        let done = match shows && answer.private {
+            true => "is visible to viewers with a link",
+            false => done,
+        };
         self.print(&answer.json, done, admin)
     }
 
@@ -119,9 +124,10 @@ pub(crate) fn table(recording: &Recording) -> String {
             began[..19].replace('T', " "),
             clock(model::MediaTime(session.seconds.saturating_mul(1_000))),
             session.bytes as f64 / 1e6,
-            match session.hidden {
-                true => "hidden",
-                false => "visible",
+            match (session.hidden, session.private) {
+                (true, _) => "hidden",
+                (false, true) => "private",
+                (false, false) => "visible",
             },
             session.title.as_deref().unwrap_or_default()
         );
@@ -149,6 +155,6 @@ pub(super) async fn ticket(stream: &str, admin: &Admin) -> Result<(), Failure> {
 }
 
 /// Reads the value of `--from` or `--to`.
-pub(super) fn time(text: &str) -> Result<u64, &'static str> {
+pub(crate) fn time(text: &str) -> Result<u64, &'static str> {
     recording::sessions::parse_time(text).ok_or("expected a time such as 90, 1:30 or 1:01:30.5")
 }

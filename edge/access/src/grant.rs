@@ -22,6 +22,7 @@ use super::places::{News, Place};
 use super::players::{Listed, Player, Players};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal};
 use edge_cluster::apps::{Announced, Visitor};
+use edge_cluster::library::Audience;
 use edge_observe::sessions::About;
 use edge_observe::trace::{Fault, RequestTrace, Source};
 use edge_runtime::timer::sleep_until;
@@ -359,6 +360,11 @@ impl Grant<Play> {
         Self::plain(gate::Grant::play_as_server(stream))
     }
 
+    /// See [`gate::Gate::play_as_fallback`].
+    pub fn play_as_fallback(gate: &Gate, recording: StreamKey, shown_on: &StreamKey) -> Self {
+        Self::plain(gate.machine().play_as_fallback(recording, shown_on))
+    }
+
     /// The grant of an operator whose ticket for the stream's recording is valid.
     pub fn play_as_operator(stream: StreamKey) -> Self {
         let held = Held {
@@ -387,6 +393,15 @@ impl Grant<Play> {
     /// Whether it opens hidden sessions, too.
     pub fn is_operator(&self) -> bool {
         self.0.held.lock().is_operator
+    }
+
+    /// Which broadcasts of the recording it opens.
+    pub fn audience(&self) -> Audience {
+        match (self.is_operator(), self.0.granted.lock().is_invited()) {
+            (true, _) => Audience::Operator,
+            (false, true) => Audience::Invited,
+            (false, false) => Audience::Viewer,
+        }
     }
 
     /// The stream, which the webhook may have named, or its rendition.

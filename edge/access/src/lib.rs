@@ -98,6 +98,11 @@ impl Gate {
         self.machine().has_key_in(stream)
     }
 
+    /// See [`access::gate::Gate::may_invite`].
+    pub fn may_invite(&self, stream: &model::StreamKey) -> bool {
+        self.machine().may_invite(stream)
+    }
+
     /// Whether a query has the key of an operator's preview.
     pub fn has_preview_key(&self, query: &str) -> bool {
         model::url::values(query, "key").any(|key| self.machine().is_preview(key))

@@ -27,7 +27,10 @@ use node::origins::{Origin, OriginList, ask_any};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
+pub use recording::Entry;
+use recording::broadcast::Broadcast;
 use recording::limits::FILE_BYTES_MAX;
+pub use recording::sessions::Audience;
 use recording::sessions::{CACHED_FOR, Grouping, Session};
 use recording::{Content, Damage, Piece, Timeline};
 use relay::route::preference;
@@ -88,14 +91,6 @@ pub struct Found {
     pub is_unavailable: bool,
 }
 
-/// For whom a recording is looked up.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Audience {
-    /// Hidden sessions are left out.
-    Viewer,
-    Operator,
-}
-
 /// Why a piece cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missing {
@@ -123,8 +118,11 @@ impl Found {
 
     /// The ID of the session that is being recorded. `None` until the present publish has a finished segment.
     pub fn current_session(&self) -> Option<Epoch> {
-        let session = self.grouping.newest(&self.timeline, self.last_publish)?;
-        (self.is_recorded && session.is_last).then(|| session.id())
+        let sessions = self.grouping.sessions(&self.timeline);
+        let last = sessions.iter().find(|it| it.is_last)?;
+        let has_ended = last.broadcast.is_some_and(Broadcast::awaits_successor);
+        (self.is_recorded && last.last_epoch() == self.last_publish && !has_ended)
+            .then(|| last.id())
     }
 
     /// Bytes of its timelines.
@@ -134,12 +132,12 @@ impl Found {
             + u64::from(!Arc::ptr_eq(&self.timeline, &self.newest)) * of(&self.timeline)
     }
 
-    /// Without the hidden sessions.
-    fn for_viewers(&self) -> Self {
-        let (newest, has_last) = self.grouping.for_viewers(&self.newest);
+    /// What an audience may get.
+    fn for_audience(&self, audience: Audience) -> Self {
+        let (newest, has_last) = self.grouping.for_audience(&self.newest, audience);
         let timeline = match Arc::ptr_eq(&self.timeline, &self.newest) {
             true => newest.clone(),
-            false => self.grouping.for_viewers(&self.timeline).0,
+            false => self.grouping.for_audience(&self.timeline, audience).0,
         };
         self.clone().narrowed(timeline, newest, has_last)
     }

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use api::ApiReply;
 use model::StreamKey;
-use recording::{Format, Piece, Version};
+use recording::broadcast::Part;
+use recording::{Entry, Format, Piece, Version};
 
 use edge_access::{Delete, Grant, Play};
 use edge_cluster::library::{Audience, Exported, Found, Library, Loaded, Missing};
@@ -28,33 +29,60 @@ impl Recordings {
         Ok(is_valid.then(|| Grant::play_as_operator(stream)))
     }
 
-    /// A viewer may know the name of a segment from before its session was hidden or deleted.
-    async fn check(&self, grant: &Grant<Play>, piece: &Piece) -> Result<(), Missing> {
-        match audience(grant) {
-            Audience::Viewer => self.0.check_shown(grant.stream(), piece).await,
-            Audience::Operator => Ok(()),
+    /// A viewer may know the name of a segment from before its broadcast was closed, trimmed or deleted.
+    async fn part(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Part, Missing> {
+        match grant.audience() {
+            Audience::Operator => Ok(Part::default()),
+            audience @ (Audience::Viewer | Audience::Invited) => {
+                self.0.part_for(grant.stream(), piece, audience).await
+            }
         }
+    }
+
+    /// Whether the grant still opens all frames of these entries. True if no origin answers.
+    pub async fn withholds_none(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {
+        for entry in entries {
+            match self.part(grant, &entry.piece).await {
+                Ok(part) if part.of_entry(*entry) == Some(*entry) => {}
+                Ok(_) | Err(Missing::Gone) => return false,
+                Err(_) => return true,
+            }
+        }
+        true
     }
 
     /// See [`Library::find`].
     pub async fn find(&self, grant: &Grant<Play>) -> Found {
-        self.0.find(grant.stream(), audience(grant)).await
+        self.0.find(grant.stream(), grant.audience()).await
     }
 
     /// See [`Library::find_newest`].
     pub async fn find_newest(&self, grant: &Grant<Play>) -> Found {
-        self.0.find_newest(grant.stream(), audience(grant)).await
+        self.0.find_newest(grant.stream(), grant.audience()).await
     }
 
-    /// See [`Library::load`].
+    /// The frames of a segment that the grant opens. See [`Library::load`].
     pub async fn load(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Loaded, Missing> {
-        self.check(grant, piece).await?;
-        self.0.load(grant.stream(), piece, grant.account()).await
+        Ok(self.load_trimmed(grant, piece).await?.0)
     }
 
-    /// See [`Library::load_part`].
+    /// The same, with the name that has the duration of those frames.
+    pub async fn load_trimmed(
+        &self,
+        grant: &Grant<Play>,
+        piece: &Piece,
+    ) -> Result<(Loaded, Piece), Missing> {
+        let part = self.part(grant, piece).await?;
+        let mut loaded = self.0.load(grant.stream(), piece, grant.account()).await?;
+        if let Some(trimmed) = part.of_content(&loaded) {
+            loaded.content = Arc::new(trimmed);
+        }
+        Ok((loaded, part.of_piece(*piece)))
+    }
+
+    /// A whole segment for a file, which takes only the frames of its timeline. See [`Library::load_part`].
     pub async fn load_part(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Loaded, Missing> {
-        self.check(grant, piece).await?;
+        self.part(grant, piece).await?;
         self.0
             .load_part(grant.stream(), piece, grant.account())
             .await
@@ -88,12 +116,5 @@ impl Recordings {
     /// See [`Library::delete`].
     pub async fn delete(&self, grant: &Grant<Delete>) -> Option<ApiReply> {
         self.0.delete(grant.stream()).await
-    }
-}
-
-fn audience(grant: &Grant<Play>) -> Audience {
-    match grant.is_operator() {
-        true => Audience::Operator,
-        false => Audience::Viewer,
     }
 }

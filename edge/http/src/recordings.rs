@@ -321,15 +321,15 @@ impl Recordings {
         let Some(named) = recording::read_name(name) else {
             return missing(Missing::Gone, gone);
         };
-        let content = match self.store.load(grant, &named.piece).await {
-            Ok(content) => content,
+        let (content, piece) = match self.store.load_trimmed(grant, &named.piece).await {
+            Ok(loaded) => loaded,
             Err(why) => return missing(why, gone),
         };
-        let Some(whole) = content.segment(&named.piece, named.from) else {
+        let Some(whole) = content.segment(&piece, named.from) else {
             let why = "HLS cannot carry the codecs of this recording: download it as .flv";
             return refuse(StatusCode::NOT_FOUND, why);
         };
-        // The name of a piece never has another content.
+        // Only a trim changes what the name of a segment yields.
         let kind = (
             super::hls::content_type(whole.is_transport),
             "max-age=86400, immutable",

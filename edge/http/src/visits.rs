@@ -241,7 +241,14 @@ impl Visits {
         let is_it = |visit: &Visit| {
             is_any_page || visit.page == page && visit.is_cross_origin == sender.is_cross_origin
         };
-        if is_shared && let Some(stay) = self.0.listed.lock().join(&player, is_it) {
+        // A link or a token opens more of a public channel than the visit of a neighbour has: its private broadcasts.
+        let has_secret = sender.headers.contains_key(header::AUTHORIZATION)
+            || url::parameters(sender.query()).any(Caller::reads);
+        let may_be_invited = has_secret && self.0.gate.may_invite(&player.stream);
+        if is_shared
+            && !may_be_invited
+            && let Some(stay) = self.0.listed.lock().join(&player, is_it)
+        {
             return Ok(stay);
         }
         let authorization = sender.headers.get(header::AUTHORIZATION);

@@ -57,6 +57,8 @@ struct Fallback<'a> {
 /// Why the fallback has stopped publishing.
 enum Stop {
     Kicked,
+    /// The clip has frames that viewers may not get any more, so its round is not finished.
+    Withdrawn,
     Failed(Failure),
 }
 
@@ -148,7 +150,7 @@ impl Fallback<'_> {
                     self.watcher.watch().dismiss();
                     self.update();
                 }
-                None => {}
+                Some(Stop::Withdrawn) | None => {}
             }
             self.job.enter(State::Idle);
         }
@@ -179,13 +181,17 @@ impl Fallback<'_> {
 
     async fn repeat(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
         let mut clips = clip.subscribe();
-        let mut clip = loop {
-            let first = clips.borrow_and_update().as_ref().map(|it| it.clip.clone());
+        let mut playing = loop {
+            let first = clips
+                .borrow_and_update()
+                .clone()
+                .filter(|it| !it.is_withdrawn());
             match first {
-                Some(first) => break Loop::new(first),
+                Some(first) => break first,
                 None => drop(clips.changed().await),
             }
         };
+        let mut clip = Loop::new(playing.clip.clone());
         let earlier = self.watcher.own_epoch();
         let source = source.insert(self.open().await?);
         let (mut ticks, mut last, mut elapsed) =
@@ -195,10 +201,14 @@ impl Fallback<'_> {
             ticks.tick().await;
             let now = Instant::now();
             elapsed += CATCH_UP.min(now - std::mem::replace(&mut last, now));
+            if playing.is_withdrawn() {
+                return Err(Stop::Withdrawn);
+            }
             if clips.has_changed().unwrap_or_default()
-                && let Some(next) = clips.borrow_and_update().as_ref()
+                && let Some(next) = clips.borrow_and_update().clone()
             {
                 clip.replace(next.clip.clone());
+                playing = next;
             }
             while let Some(frame) = clip.poll(elapsed.as_millis().try_into().unwrap_or(u64::MAX)) {
                 self.push(source, frame, earlier).await?;
@@ -269,13 +279,12 @@ fn other_stream(job: &Job) -> Result<Option<Grant<Play>>, Failure> {
             "This is a loop: the fallback of the other stream leads back to this one",
         ));
     }
-    Ok(grant(&job.rule.definition.slate.stream))
+    Ok(named(&job.rule.definition.slate.stream).map(Grant::play_as_server))
 }
 
-/// The grant for a stream or a VOD file that a rule names.
-fn grant(name: &str) -> Option<Grant<Play>> {
-    let key = StreamKey::at_path(VhostName::default_vhost(), &fallback::only(name)?);
-    Some(Grant::play_as_server(key.ok()?))
+/// The stream or the VOD file that a rule names.
+fn named(name: &str) -> Option<StreamKey> {
+    StreamKey::at_path(VhostName::default_vhost(), &fallback::only(name)?).ok()
 }
 
 impl From<Over> for Stop {

@@ -14,7 +14,7 @@ use node::origins::{Origin, ask_all};
 use node::task::boxed;
 use parking_lot::{Mutex, MutexGuard};
 use recording::Timeline;
-use recording::sessions::{Grouping, Marks};
+use recording::sessions::{Audience, Grouping};
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -140,15 +140,17 @@ impl Recordings {
         StreamKey::at_path(self.at.vhost.clone(), &path).ok()
     }
 
-    /// A recording without its hidden sessions. Scripts pass on to viewers what they learn.
+    /// What viewers without a link get of a recording. Scripts pass on to viewers what they learn.
     fn for_viewers(&self, key: &StreamKey, timeline: Timeline) -> Arc<Timeline> {
-        let marks = self.raft.tables().get::<Marks>(&key.to_string()).row;
-        // Each publish of a hidden session has a mark, so sessions need not be joined.
+        let tables = self.raft.tables();
+        // Each publish of a hidden session of 0.4.0 has a mark, so sessions need not be joined.
         let grouping = Grouping {
-            marks: marks.unwrap_or_default().into(),
+            decisions: settings::broadcast::decisions(&tables, key).0.into(),
             gap_ms: 0,
         };
-        grouping.for_viewers(&Arc::new(timeline)).0
+        grouping
+            .for_audience(&Arc::new(timeline), Audience::Viewer)
+            .0
     }
 
     /// Seconds and bytes of a recording; `None` if there is none.

@@ -42,7 +42,7 @@ pub struct Record {
     /// `0` turns this off.
     #[serde(with = "node::config::bytes")]
     pub scrub_rate: u64,
-    /// The longest pause between two publishes that still count as [one broadcast](docs/sessions.md#reconnects). With
+    /// The longest pause between two publishes that still count as [one broadcast](docs/broadcasts.md#begin-and-end). With
     /// `0s`, each publish is a broadcast of its own.
     #[serde(with = "node::config::duration")]
     pub session_gap: Duration,

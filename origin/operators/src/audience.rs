@@ -7,9 +7,11 @@ use api::live::{Edges, Live};
 use api::problems::Known;
 use api::{ApiReply, Error, Route as _, routes};
 use audience::limits::COUNT_EVERY_MS;
-use audience::{Change, Tracker};
+use audience::{Change, Observation, Source, Tracker};
 use futures_util::future::join_all;
+use model::Epoch;
 use node::clock::now_ms;
+use recording::broadcast::Presence;
 use reports::Survey;
 use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
@@ -54,6 +56,31 @@ impl Running {
         })
     }
 
+    /// Gives the audience the IDs of the stored broadcasts.
+    fn name_broadcasts(&self, observation: &mut Observation) {
+        let (tables, now_ms) = (self.raft.tables(), now_ms());
+        let log = self.recordings.recorder().broadcasts().setup().log;
+        for (name, published) in &mut observation.streams {
+            let key = origin_recorder::stream_named(name);
+            let Some(row) = key.and_then(|it| settings::broadcast::newest(&tables, &it)) else {
+                continue;
+            };
+            let has_publish = row.log == log && row.has_epoch(Epoch(published.epoch));
+            if has_publish && !row.awaits_successor() || row.presence == Presence::Covered {
+                observation.broadcasts.insert(name.clone(), row.id.0);
+            }
+            // The publish's origin stores within a moment which broadcast the publish belongs to.
+            let is_undecided = !has_publish && row.ending(log, now_ms).is_none();
+            if published.source == Source::Encoder
+                && (is_undecided || has_publish && row.awaits_successor())
+            {
+                published.source = Source::Unknown;
+            } else if published.source == Source::Encoder && !has_publish {
+                observation.broadcasts.remove(name);
+            }
+        }
+    }
+
     /// Runs until it is dropped.
     async fn track_audience(&self, gap: Duration) {
         while self.raft.barrier().await.is_err() {
@@ -74,7 +101,8 @@ impl Running {
                 true => Edges::default(),
                 false => Edges::from(&self.reports.view(Survey::EDGES).await),
             };
-            let observation = Live::new(&published, &edges, &Known::default()).observation();
+            let mut observation = Live::new(&published, &edges, &Known::default()).observation();
+            self.name_broadcasts(&mut observation);
             let now_ms = now_ms();
             tracker.observe(observation, now_ms);
             let changes = tracker.changes(&self.raft.tables(), now_ms);

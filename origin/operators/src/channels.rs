@@ -247,6 +247,9 @@ impl Running {
         if let Some(command) = changed.record {
             self.announce_record(&name.stream(), command).await;
         }
+        if matches!(change, Change::Set(it) if it.private.is_some()) {
+            self.until_succeeded(&name.stream()).await;
+        }
         let mut unconfirmed = match changed.concerns_edges {
             true => self.access.until_enforced().await,
             false => Vec::new(),

@@ -114,6 +114,14 @@ impl Running {
         }
         let now_ms = node::clock::now_ms();
         let store = self.raft.transact(|draft| {
+            if let Some(channel) = settings::rendition::source(draft.peek(), key).filter(|_| record)
+            {
+                let why = format!(
+                    "{} is a rendition of the channel {channel}: record the channel instead",
+                    key.path()
+                );
+                return Err(settings::Refusal::Refused(why));
+            }
             let command = Command::after(record::of(draft.peek(), key), record, now_ms);
             record::merge(draft, key, command);
             Ok(command)

@@ -34,8 +34,7 @@ impl Running {
                     self.known().await.list(stream.as_ref(), &page),
                 )),
                 Request::EventLog(wanted) => {
-                    let events = (self.problems).with(|node, _| api::events::list(node, wanted));
-                    Ok(routes::ListEvents::reply(events))
+                    Ok(routes::ListEvents::reply(self.event_log(wanted).await))
                 }
                 Request::Nodes => self.nodes().await.map(routes::ListNodes::reply),
                 Request::Streams(page) => {
@@ -104,6 +103,7 @@ impl Running {
                     Ok(routes::DeleteRecording::reply(Deleted { segments }))
                 }
                 Request::Session(key, request) => self.session(&key, request).await,
+                Request::Broadcast(key, request) => boxed(self.broadcast(&key, request)).await,
                 Request::Segments(key) => {
                     self.segments(&key).await.map(routes::ListSegments::reply)
                 }

@@ -8,10 +8,11 @@ use api::sessions::{Reports, SessionRequest, show, show_ticket};
 use api::{ApiReply, Error, Route as _, routes};
 use fabric::v1::RecordingQuery;
 use fabric::v1::recordings_client::RecordingsClient;
-use model::{LogIndex, StreamKey};
+use model::{Epoch, LogIndex, StreamKey};
 use node::task::boxed;
+use recording::broadcast::Edit;
 use recording::sessions::{
-    CACHED_FOR, Grouping, Inventory, NoSession, Selector, Session, Tickets, Title,
+    CACHED_FOR, Decisions, Grouping, Inventory, NoSession, Selector, Session, Tickets, Title,
 };
 use recording::{Piece, Timeline, packed};
 use tokio::time::Instant;
@@ -23,15 +24,16 @@ use origin_recorder::catalog::{self, Row};
 
 /// How long other origins may take to follow a change, and how often they are asked.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(3);
-const FOLLOW_AGAIN: Duration = Duration::from_millis(50);
+pub(super) const FOLLOW_AGAIN: Duration = Duration::from_millis(50);
 
 /// How long an edge may have waited for a slow origin before it began to cache the answers of the others.
 const ANSWERS_IN_FLIGHT: Duration = Duration::from_millis(300);
 
 /// A recording, as the origins that answer have it.
-struct Listed {
-    timeline: Timeline,
-    grouping: Grouping,
+pub(super) struct Listed {
+    pub(super) timeline: Timeline,
+    pub(super) grouping: Grouping,
+    pub(super) silent: Vec<String>,
     /// Also the deleted segments.
     pieces: Vec<Piece>,
     is_live: bool,
@@ -40,7 +42,7 @@ struct Listed {
     /// All origins and the object store have answered.
     is_all: bool,
     /// A store that has not answered may have segments that the catalog lists.
-    is_short: bool,
+    pub(super) is_short: bool,
 }
 
 impl Listed {
@@ -51,7 +53,7 @@ impl Listed {
         }
     }
 
-    fn check_changeable(&self) -> Result<(), Error> {
+    pub(super) fn check_changeable(&self) -> Result<(), Error> {
         match self.is_file {
             true => Err(Error::Refused(
                 "this is a VOD file: only the sessions of recordings can be changed".into(),
@@ -76,7 +78,7 @@ impl Running {
                 selector,
                 title,
                 is_hidden,
-            } => boxed(self.relabel(key, selector, title, is_hidden))
+            } => boxed(self.change_session(key, selector, title, is_hidden))
                 .await
                 .map(routes::ChangeSession::reply),
             SessionRequest::Delete(selector) => boxed(self.delete_session(key, selector))
@@ -108,6 +110,45 @@ impl Running {
         })
     }
 
+    async fn change_session(
+        &self,
+        key: &StreamKey,
+        selector: Selector,
+        title: Option<Title>,
+        is_hidden: Option<bool>,
+    ) -> Result<response::Session, Error> {
+        decided(CHANGE_TIMEOUT, self.raft.barrier()).await?;
+        if !self.raft.is_migrated() {
+            return boxed(self.relabel(key, selector, title, is_hidden)).await;
+        }
+        let gathered = self.gather(key, false).await?;
+        gathered.listed.check_changeable()?;
+        gathered.listed.select(selector)?;
+        let found = self.view_of(key, &gathered).find(Some(selector))?;
+        let edit = Edit {
+            title,
+            is_hidden,
+            ..Edit::default()
+        };
+        self.edit(key, &gathered, found, &edit).await?;
+        self.show_session(key, &gathered.listed, selector).await
+    }
+
+    /// A session as the decisions of this origin have it now.
+    async fn show_session(
+        &self,
+        key: &StreamKey,
+        listed: &Listed,
+        selector: Selector,
+    ) -> Result<response::Session, Error> {
+        let now = Grouping {
+            decisions: self.row(key).await?.catalog.decisions,
+            gap_ms: listed.grouping.gap_ms,
+        };
+        Ok(show(&now.select(&listed.timeline, selector)?))
+    }
+
+    // Last needed for release 0.4.0.
     async fn relabel(
         &self,
         key: &StreamKey,
@@ -123,13 +164,12 @@ impl Running {
             pieces: &listed.pieces,
             newest,
         });
-        let grouping = |marks| Grouping {
-            marks,
-            gap_ms: listed.grouping.gap_ms,
-        };
         // The change is made of the marks that it replaces, so that a new title cannot undo a concurrent hiding.
         let relabel = |marks: &mut recording::sessions::Marks| {
-            let grouping = grouping(marks.clone().into());
+            let grouping = Grouping {
+                decisions: Decisions::from(marks.clone()).into(),
+                gap_ms: listed.grouping.gap_ms,
+            };
             let Ok(session) = grouping.select(&listed.timeline, selector) else {
                 return Ok(());
             };
@@ -143,11 +183,14 @@ impl Running {
         let version = decided(CHANGE_TIMEOUT, sessions.change(key, &relabel)).await?;
         info!(stream = %key, session = selector.id.0, hidden = is_hidden, "session changed");
         self.until_edges_know(key, version).await;
-        let now = grouping(self.row(key).await?.catalog.marks);
-        Ok(show(&now.select(&listed.timeline, selector)?))
+        self.show_session(key, &listed, selector).await
     }
 
-    async fn delete_session(&self, key: &StreamKey, selector: Selector) -> Result<Deleted, Error> {
+    pub(super) async fn delete_session(
+        &self,
+        key: &StreamKey,
+        selector: Selector,
+    ) -> Result<Deleted, Error> {
         let listed = self.listed(key, u64::MAX).await?;
         listed.check_changeable()?;
         let recorder = self.recordings.recorder();
@@ -163,7 +206,7 @@ impl Running {
 
     /// Returns when the last segment is written.
     async fn stop_session(&self, key: &StreamKey) -> Result<StoppedSession, Error> {
-        let sessions = self.recordings.recorder().sessions();
+        let recorder = self.recordings.recorder();
         let row = self.current_row(key).await?;
         let not_recorded = || Error::Refused(format!("{} is not being recorded", key.path()));
         let epoch = row.live.ok_or_else(not_recorded)?;
@@ -174,10 +217,16 @@ impl Running {
             let is_silent = carrier.is_some_and(|it| silent.iter().any(|name| name == it.as_str()));
             Ok::<_, Error>((!is_silent).then(|| lists.iter().any(|it| it.recording)))
         };
-        if !sessions.is_stopped(key, epoch) && is_recorded().await? == Some(false) {
+        if !recorder.is_stopped(key, epoch) && is_recorded().await? == Some(false) {
             return Err(not_recorded());
         }
-        decided(CHANGE_TIMEOUT, sessions.stop(key, epoch)).await?;
+        let id = match self.raft.is_migrated() {
+            true => boxed(self.stop_recording(key, epoch)).await?,
+            // Last needed for release 0.4.0.
+            false => decided(CHANGE_TIMEOUT, recorder.sessions().stop(key, epoch))
+                .await
+                .map(|_| epoch)?,
+        };
         let until = Instant::now() + FOLLOW_TIMEOUT;
         while is_recorded().await? != Some(false) && self.row(key).await?.live == Some(epoch) {
             if Instant::now() >= until {
@@ -186,7 +235,31 @@ impl Running {
             }
             tokio::time::sleep(FOLLOW_AGAIN).await;
         }
-        Ok(StoppedSession { id: epoch.0 })
+        Ok(StoppedSession {
+            id: id.max(epoch).0,
+        })
+    }
+
+    /// Returns the ID of the publish's broadcast.
+    async fn stop_recording(&self, key: &StreamKey, epoch: Epoch) -> Result<Epoch, Error> {
+        let log = self.recordings.recorder().broadcasts().setup().log;
+        let stop = |draft: &mut settings::Draft<'_>| {
+            let command_ms = settings::record::time_of(draft.peek(), key);
+            let rows = settings::broadcast::of_epoch(draft.peek(), key, epoch, log);
+            let row = rows.first().filter(|it| !it.awaits_successor());
+            Ok(row.map(|row| {
+                settings::broadcast::change(draft, key, row, |it| it.stop_recording(command_ms)).id
+            }))
+        };
+        let until = Instant::now() + FOLLOW_TIMEOUT;
+        while Instant::now() < until {
+            if let Some(id) = decided(CHANGE_TIMEOUT, self.raft.transact(stop)).await? {
+                return Ok(id);
+            }
+            tokio::time::sleep(FOLLOW_AGAIN).await;
+        }
+        let why = "the stream's origin has not stored the broadcast yet: try again";
+        Err(Error::Unavailable(why.to_owned()))
     }
 
     /// The log gets only the ticket's hash.
@@ -208,7 +281,7 @@ impl Running {
         Ok(show_ticket(key, &ticket, now_ms))
     }
 
-    async fn row(&self, key: &StreamKey) -> Result<Row, Error> {
+    pub(super) async fn row(&self, key: &StreamKey) -> Result<Row, Error> {
         let row = catalog::read(&self.raft, key).await?;
         Ok(row.ok_or_else(not_enabled)?)
     }
@@ -219,7 +292,7 @@ impl Running {
         self.row(key).await
     }
 
-    async fn listed(&self, key: &StreamKey, since_ms: u64) -> Result<Listed, Error> {
+    pub(super) async fn listed(&self, key: &StreamKey, since_ms: u64) -> Result<Listed, Error> {
         let (lists, silent) = self.lists(key, since_ms).await?;
         let timeline = api::recordings::join(&lists);
         let mut all = lists.iter();
@@ -235,12 +308,13 @@ impl Running {
             is_all,
             is_short: !is_all && api::recordings::is_short(&lists, &timeline),
             timeline,
+            silent,
         })
     }
 
-    /// Waits until the origins that answer have this version of the marks, and until what edges had cached before has expired.
-    /// An origin that stays behind does no harm: edges take the newest marks of several origins.
-    async fn until_edges_know(&self, key: &StreamKey, version: LogIndex) {
+    /// Waits until the origins that answer have this version of the decisions, and until what edges had cached before has expired.
+    /// An origin that stays behind does no harm: edges take the newest decisions of several origins.
+    pub(super) async fn until_edges_know(&self, key: &StreamKey, version: LogIndex) {
         let query = RecordingQuery {
             key: Some(key.into()),
             since_ms: u64::MAX,

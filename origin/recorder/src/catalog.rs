@@ -6,7 +6,6 @@ use bytes::{Buf as _, Bytes};
 use futures_util::StreamExt as _;
 use ledger::tables::{Draft, Schema, Write};
 use model::{Epoch, LogIndex, OriginId, StreamKey, VhostName};
-use recording::sessions::Marks;
 use recording::{Catalog, LogStart, Piece, Recording};
 use tokio::sync::mpsc;
 use tonic::Status;
@@ -76,7 +75,7 @@ pub async fn read(raft: &RaftHandle, key: &StreamKey) -> Result<Option<Row>, Sta
     raft.read(move |ledger| {
         let since = Epoch(ledger.tables().enabled()?.0);
         let found = ledger.tables().get::<Recording>(&key.to_string());
-        let marks = ledger.tables().get::<Marks>(&key.to_string()).row;
+        let (decisions, _) = settings::broadcast::decisions(ledger.tables(), &key);
         let stream = ledger.stream(&key);
         let start = ledger.tables().get::<Started>("").row;
         let start = start.filter(|it| it.log == ledger.name().0);
@@ -87,7 +86,7 @@ pub async fn read(raft: &RaftHandle, key: &StreamKey) -> Result<Option<Row>, Sta
                 bound: ledger.epoch_bound(&key),
                 last: stream.epoch,
                 start: start.map_or(LogStart::UNKNOWN, |it| it.start),
-                marks: marks.unwrap_or_default().into(),
+                decisions: decisions.into(),
             },
             version: found.version,
             live: stream.holder.map(|_| stream.epoch),

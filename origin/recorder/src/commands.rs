@@ -5,15 +5,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Epoch, RecordMode, StreamKey};
-use recording::Recording;
+use recording::broadcast::{Broadcast, Observation};
 use recording::sessions::Marks;
+use recording::{Recording, Session};
 use settings::channel::{Channel, ChannelName};
 use settings::record::Command;
 use tonic::Status;
 use tracing::info;
 
+use super::catalog::Note;
 use super::{Recorder, stream_named};
 use hub::Hub;
+use hub::stream::OnLink;
 use origin_raft::{RaftHandle, Update};
 
 /// The pause before the file of commands is offered to the log again.
@@ -29,8 +32,43 @@ impl Recorder {
         Ok(())
     }
 
-    /// This origin carries a fallback from now on. The recording pauses until the next encoder publishes.
-    pub fn leave_out(&self, hub: &Hub, key: &StreamKey, epoch: Epoch) {
+    /// This origin carries a publish from now on, which viewers have seen as one stream since the epoch `began`; 0 stands for any.
+    /// `wanted` is the mode that its client has asked for.
+    pub fn begin_publish(
+        &self,
+        hub: &Hub,
+        (key, epoch, began): (&StreamKey, Epoch, Epoch),
+        by: OnLink,
+        wanted: Option<RecordMode>,
+        is_fallback: bool,
+    ) {
+        let seen = Observation {
+            epoch,
+            began,
+            is_fallback,
+            replaces: self.mode_for(key, wanted) == Some(RecordMode::Replace),
+            ..Observation::default()
+        };
+        self.broadcasts().note_publish(key, by, seen);
+        if is_fallback {
+            return self.leave_out(hub, key, epoch);
+        }
+        if self.stays_stopped(hub, (key, epoch, began), by, wanted.is_some()) {
+            return;
+        }
+        let session =
+            wanted.map(|wanted| Session::of(self.allowed_mode(key, wanted), epoch, began));
+        self.begin(hub, key, epoch, by, session.map(|session| session.mode));
+        if let Some(began) = session.and_then(|session| session.replaces)
+            && self.records(key)
+            && let Some(notes) = self.shared.notes.upgrade()
+        {
+            let _ = notes.try_send((key.clone(), Note::Replaced(began)));
+        }
+    }
+
+    /// The recording pauses during a fallback, until the next encoder publishes.
+    fn leave_out(&self, hub: &Hub, key: &StreamKey, epoch: Epoch) {
         {
             let mut fallbacks = self.shared.fallbacks.lock();
             fallbacks.retain(|key, _| hub.has_publisher(key));
@@ -48,7 +86,7 @@ impl Recorder {
     fn follow_order(&self, hub: &Hub, key: &StreamKey) {
         let publication = hub.publication(key);
         if let Some((_, epoch)) = publication
-            && self.sessions().is_stopped(key, epoch)
+            && self.is_stopped(key, epoch)
         {
             if self.records_publish(key, epoch) {
                 info!(stream = %key, session = epoch.0, "an operator ends the session");
@@ -59,6 +97,10 @@ impl Recorder {
         match (self.shared.orders.about(key), publication) {
             (Some(true), Some((by, epoch))) if !self.records_publish(key, epoch) => {
                 info!(stream = %key, "a command starts the recording");
+                let orders = &self.shared.orders;
+                let command_ms = orders.newest(key).map_or(0, |it| it.at_ms);
+                self.broadcasts()
+                    .note_started(key, epoch, command_ms, orders.has_channel(key));
                 self.begin(hub, key, epoch, by, None);
             }
             (Some(false), _) if self.records(key) => {
@@ -70,6 +112,30 @@ impl Recorder {
             }
             _ => {}
         }
+    }
+
+    /// A publish may have become a rendition while it is recorded.
+    fn stop_renditions(&self, hub: &Hub, raft: &RaftHandle, name: &ChannelName) {
+        let row = raft
+            .tables()
+            .get::<Channel>(name.as_str())
+            .row
+            .unwrap_or_default();
+        for key in settings::rendition::streams(name, &row) {
+            if self.records(&key) && self.shared.orders.is_rendition(&key) {
+                self.shared.stop(hub, &key);
+            }
+        }
+    }
+
+    /// An operator may have stopped the recording of a broadcast, or deleted it.
+    fn follow_broadcast(&self, hub: &Hub, key: &StreamKey) {
+        if let Some((_, epoch)) = hub.publication(key)
+            && self.is_stopped(key, epoch)
+        {
+            self.follow_order(hub, key);
+        }
+        self.broadcasts().reconsider(Some(key));
     }
 
     /// Follows the commands and marks that any origin has stored.
@@ -85,9 +151,17 @@ impl Recorder {
                 Update::Row(path) => {
                     let ordered = path.key::<Command>().or(path.key::<Marks>());
                     let channel = path.key::<Channel>().and_then(|it| it.parse().ok());
+                    if let Some(name) = &channel {
+                        self.stop_renditions(hub, raft, name);
+                    }
                     let channel = channel.as_ref().map(ChannelName::stream);
                     if let Some(key) = ordered.and_then(stream_named).or(channel) {
+                        self.broadcasts().reconsider(Some(&key));
                         self.follow_order(hub, &key);
+                    }
+                    let broadcast = path.key::<Broadcast>().map(settings::broadcast::stream_of);
+                    if let Some(key) = broadcast.and_then(stream_named) {
+                        self.follow_broadcast(hub, &key);
                     }
                     let recorded = path.key::<Recording>().or(path.key::<Marks>());
                     if let Some(key) = recorded.and_then(stream_named) {
@@ -101,6 +175,10 @@ impl Recorder {
                     }
                     for (key, _) in self.orders() {
                         self.follow_order(hub, &key);
+                    }
+                    self.broadcasts().reconsider(None);
+                    for (key, _) in hub.each_stream() {
+                        self.follow_broadcast(hub, &key);
                     }
                     let tables = raft.tables();
                     let marked = tables.rows::<Marks>().map(|(name, _)| stream_named(name));
@@ -119,6 +197,7 @@ impl Recorder {
     pub fn is_listed(&self, key: &StreamKey) -> bool {
         let ordered = self.shared.orders.about(key);
         ordered.unwrap_or_else(|| self.shared.rules.of(key).is_recorded)
+            && !self.shared.orders.is_rendition(key)
     }
 
     /// How a publish is recorded whose client has asked for `wanted`; `None` if it is not recorded.
@@ -131,7 +210,10 @@ impl Recorder {
         if self.is_listed(key) {
             return wanted.or(Some(RecordMode::Append));
         }
-        wanted.filter(|_| self.shared.on_request && self.shared.orders.about(key).is_none())
+        let orders = &self.shared.orders;
+        wanted.filter(|_| {
+            self.shared.on_request && orders.about(key).is_none() && !orders.is_rendition(key)
+        })
     }
 
     /// A stream key must not erase a channel's earlier broadcasts, so a channel appends.

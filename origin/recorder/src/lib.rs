@@ -14,6 +14,7 @@
     reason = "only the other crates of the origin use these items"
 )]
 
+mod broadcasts;
 mod bucket;
 pub mod catalog;
 mod commands;
@@ -52,11 +53,12 @@ use model::{Epoch, RecordMode, StreamKey};
 use node::problems::{LastError, Problems};
 use parking_lot::Mutex;
 use problems::{Code, Inspection};
-use recording::{Finished, Gaps, Piece, Session};
+use recording::{Finished, Gaps, Piece};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
 
+pub use self::broadcasts::Broadcasts;
 pub use self::bucket::{Age, Bucket, Problem};
 use self::catalog::Note;
 pub use self::catalog::stream_named;
@@ -111,7 +113,7 @@ pub struct Recorder {
     /// Writes files for people.
     files: Arc<Mutex<Option<JoinHandle<()>>>>,
     repair: Repair,
-    /// The repair, the follower of commands, and the check for gaps.
+    /// The repair, the follower of commands, the broadcasts, and the check for gaps.
     tasks: Arc<Mutex<JoinSet<()>>>,
     /// These end when they have copied and noted the last segment.
     finishing: Arc<Mutex<Vec<tokio::task::JoinHandle<()>>>>,
@@ -134,6 +136,7 @@ struct Shared {
     rules: Arc<Rules>,
     orders: Orders,
     sessions: Sessions,
+    broadcasts: Broadcasts,
     notes: mpsc::WeakSender<(StreamKey, Note)>,
     notices: Mutex<Option<Notices>>,
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
@@ -231,13 +234,15 @@ impl Recorder {
         )
         .map_err(io::Error::other)?;
         let (copying, copier) = Copying::start(copies, stores, repair.clone());
+        let sessions = Sessions::new(raft.clone(), config.record.session_gap);
         let shared = Arc::new(Shared {
             notices: Mutex::new(Some(notices.clone())),
             output: hub.links().number_output(),
             on_request: config.record.on_request,
             rules: rules.clone(),
             orders: Orders::open(raft.clone(), config.folder().join("record-orders"))?,
-            sessions: Sessions::new(raft.clone(), config.record.session_gap),
+            broadcasts: Broadcasts::new(raft.clone(), hub.clone(), folder.clone(), sessions.gap_ms),
+            sessions,
             notes: notes.downgrade(),
             registry: Mutex::default(),
             fallbacks: Mutex::default(),
@@ -290,16 +295,24 @@ impl Recorder {
             tasks: Arc::default(),
             finishing: Arc::new(Mutex::new(vec![copier, noting])),
         };
-        this.start_tasks(hub, raft);
+        this.start_tasks(hub, raft, lead.clone());
         Ok(this)
     }
 
-    fn start_tasks(&self, hub: &Arc<Hub>, raft: &RaftHandle) {
+    fn start_tasks(&self, hub: &Arc<Hub>, raft: &RaftHandle, lead: watch::Receiver<Leadership>) {
         let follow = self.clone().follow_orders(hub.clone(), raft.clone());
         let check = self.shared.clone().check_gaps(Elsewhere::new(raft.clone()));
         let mut tasks = self.tasks.lock();
         tasks.spawn(node::task::boxed(follow));
         tasks.spawn(node::task::boxed(check));
+        let this = self.clone();
+        tasks.spawn(node::task::boxed(async move {
+            let broadcasts = this.broadcasts();
+            tokio::join!(
+                broadcasts.store_for_ever(&this.repair),
+                broadcasts.prune_for_ever(lead)
+            );
+        }));
         self.repair.run(&mut tasks);
     }
 
@@ -345,27 +358,6 @@ impl Recorder {
         self.remote.as_ref().map(|remote| &remote.bucket)
     }
 
-    /// As [`Self::begin`], for a publish that viewers have seen as one stream since the epoch `began`; 0 stands for any.
-    pub fn begin_publish(
-        &self,
-        hub: &Hub,
-        (key, epoch, began): (&StreamKey, Epoch, Epoch),
-        by: OnLink,
-        wanted: Option<RecordMode>,
-    ) {
-        if self.stays_stopped(hub, (key, epoch, began), by, wanted.is_some()) {
-            return;
-        }
-        let session = wanted.map(|wanted| Session::of(wanted, epoch, began));
-        self.begin(hub, key, epoch, by, session.map(|session| session.mode));
-        if let Some(began) = session.and_then(|session| session.replaces)
-            && self.records(key)
-            && let Some(notes) = self.shared.notes.upgrade()
-        {
-            let _ = notes.try_send((key.clone(), Note::Replaced(began)));
-        }
-    }
-
     /// This origin carries a publish from now on. Records it if its publisher wants that, the configuration, or an
     /// operator.
     fn begin(
@@ -387,12 +379,13 @@ impl Recorder {
             true => shared.outcomes.turned_off(key),
             false => shared.outcomes.reconsider(key),
         }
-        let mut registry = shared.registry.lock();
         let mode = match (self.mode_for(key, wanted), wanted) {
             (Some(mode), _) => mode,
             (None, Some(_)) => return hub.links().notify_recorded(by, State::Off),
             (None, None) => return,
         };
+        shared.broadcasts.note_recorded(key, epoch);
+        let mut registry = shared.registry.lock();
         if let Some(entry) = registry.get_mut(key)
             && !entry.is_stopped
         {

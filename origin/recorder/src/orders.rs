@@ -52,6 +52,11 @@ impl Orders {
         Channel::of(&self.raft.settings(), key).is_some()
     }
 
+    /// Whether a stream is a published rendition of a channel, and so is not recorded.
+    pub(super) fn is_rendition(&self, key: &StreamKey) -> bool {
+        settings::rendition::source(&self.raft.tables(), key).is_some()
+    }
+
     pub(super) fn all(&self) -> Vec<(StreamKey, Command)> {
         let mut streams: BTreeSet<_> = self.filed.lock().keys().cloned().collect();
         streams.extend(record::streams(&self.raft.tables()));

@@ -35,6 +35,8 @@ struct Recorded {
     writer: Option<(Epoch, Writer)>,
     /// `None` while nobody wants that publish recorded. It may be read before the recorder has learned of it.
     mode: Option<RecordMode>,
+    /// The first frame of that publish that may be recorded.
+    from: u64,
     /// The span of that publish, until its recording begins.
     publish: Option<SpanPlace>,
     trace: Trace,
@@ -112,6 +114,7 @@ impl Reader {
                         stream,
                         writer: None,
                         mode: None,
+                        from: 0,
                         publish: None,
                         trace: Trace::default(),
                         past_until: Instant::now() + PAST_TIME,
@@ -175,6 +178,7 @@ impl Reader {
             && let Some(mut newest) = writer.so_far()
         {
             newest.piece.mode = mode;
+            newest.piece = self.shared.broadcasts.labelled(key, newest.piece);
             self.shared.show(key, newest);
         }
         is_over |= self.shared.is_stopped(recorded.stream.key(), id);
@@ -198,6 +202,8 @@ impl Reader {
                 self.finish(recorded, is_new);
                 recorded.writer = Some((epoch, Writer::new(RecordMode::Append)));
                 (recorded.mode, recorded.publish) = (None, publish);
+                let key = recorded.stream.key();
+                recorded.from = self.shared.broadcasts.recorded_from(key, epoch);
                 self.mode(recorded);
             }
             Item::Over(is_final) => self.finish(recorded, is_final),
@@ -205,6 +211,9 @@ impl Reader {
                 if let Some((_, writer)) = &mut recorded.writer {
                     writer.prime(&frame);
                 }
+            }
+            Item::Frame(item) if item.at.seq < recorded.from => {
+                self.handle(Item::InForce(item.frame), recorded);
             }
             Item::Frame(item) => {
                 let now = node::clock::now_ms();
@@ -284,6 +293,7 @@ impl Reader {
         if let Some(mode) = self.mode(recorded) {
             finished.piece.mode = mode;
             let key = recorded.stream.key();
+            finished.piece = self.shared.broadcasts.labelled(key, finished.piece);
             self.shared.note_complete(key);
             let trace = recorded.trace.segment(&finished.piece);
             self.storing

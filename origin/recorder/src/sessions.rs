@@ -1,4 +1,4 @@
-//! Reads and writes the [marks](Marks) of sessions in the log, and follows them.
+//! Tells edges what they may serve of a recording. While an origin runs release 0.4.0, also writes the [marks](Marks) of sessions.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +14,7 @@ use recording::sessions::{Full, Marks, Stop, Tickets};
 use tonic::Status;
 use tracing::debug;
 
-use super::Recorder;
+use super::{Broadcasts, Recorder};
 use hub::Hub;
 use hub::stream::OnLink;
 use origin_raft::RaftHandle;
@@ -47,12 +47,14 @@ impl Sessions {
     pub fn report(&self, key: &StreamKey, with_tickets: bool) -> SessionMarks {
         let has_caught_up = self.has_caught_up.load(Ordering::Acquire);
         let (tables, name) = (self.raft.tables(), key.to_string());
-        let marks = tables.get::<Marks>(&name);
+        let (decisions, version) = settings::broadcast::decisions(&tables, key);
         let tickets = with_tickets.then(|| tables.get::<Tickets>(&name).row);
+        let audience = settings::broadcast::audience(&tables, key);
         SessionMarks {
-            version: marks.version.0,
+            version: version.0,
             is_uncertain: !has_caught_up,
-            marks: marks.row.map(|it| it.encode()).unwrap_or_default(),
+            marks: decisions.as_marks(audience).encode(),
+            decisions: decisions.encode(),
             gap_ms: self.gap_ms,
             tickets: tickets.flatten().map(|it| it.encode()).unwrap_or_default(),
         }
@@ -85,8 +87,8 @@ impl Sessions {
             .await
     }
 
-    /// Whether an operator has ended the recording of this publish.
-    pub fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
+    /// Whether the marks say that an operator has ended the recording of this publish.
+    fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
         self.stopped(key).is_some_and(|stopped| {
             stopped == epoch || self.continued.lock().get(key) == Some(&(stopped, epoch))
         })
@@ -107,14 +109,13 @@ impl Sessions {
     }
 
     fn command_ms(&self, key: &StreamKey) -> u64 {
-        let command = settings::record::of(&self.raft.tables(), key);
-        command.map_or(0, |it| it.at_ms)
+        settings::record::time_of(&self.raft.tables(), key)
     }
 
     /// See [`Marks::follow`]. After a failure, the next change of the catalog's row repeats it.
     pub(super) async fn follow(&self, key: &StreamKey) {
         let (tables, name) = (self.raft.tables(), key.to_string());
-        if tables.get::<Marks>(&name).row.is_none() {
+        if self.raft.is_migrated() || tables.get::<Marks>(&name).row.is_none() {
             return;
         }
         let row = tables.get::<Recording>(&name).row.unwrap_or_default();
@@ -146,6 +147,16 @@ impl Recorder {
         &self.shared.sessions
     }
 
+    /// The publishes that this origin carries, with their broadcasts.
+    pub fn broadcasts(&self) -> &Broadcasts {
+        &self.shared.broadcasts
+    }
+
+    /// Whether an operator has stopped the recording of this publish, or of its broadcast.
+    pub fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        self.broadcasts().is_stopped(key, epoch) || self.sessions().is_stopped(key, epoch)
+    }
+
     /// Whether an operator has already stopped the recording of a publish that arrives at this origin. If so, a publisher
     /// that `asks` for a recording is notified.
     pub(super) fn stays_stopped(
@@ -156,14 +167,13 @@ impl Recorder {
         asks: bool,
     ) -> bool {
         let sessions = self.sessions();
-        let Some(stopped) = sessions.stop_of(key, epoch, began) else {
+        let marked = sessions.stop_of(key, epoch, began);
+        if marked.is_none() && !self.broadcasts().is_stopped(key, epoch) {
             return false;
-        };
-        if stopped != epoch {
-            sessions
-                .continued
-                .lock()
-                .insert(key.clone(), (stopped, epoch));
+        }
+        if let Some(stopped) = marked.filter(|it| *it != epoch) {
+            let mut continued = sessions.continued.lock();
+            continued.insert(key.clone(), (stopped, epoch));
         }
         if asks {
             hub.links().notify_recorded(by, State::Off);

@@ -31,6 +31,7 @@ impl Recorder {
         // An origin was recording the publish, so only a stop from before its last frame excludes the tail.
         let command = self.shared.orders.newest(key);
         let is_stopped = self.sessions().stop_of(key, epoch, of.began).is_some()
+            || self.broadcasts().is_stopped(key, epoch)
             || command.is_some_and(|it| !it.is_on && it.at_ms < of.read_micros / 1000);
         if is_stopped {
             return hub.links().answer_tail(by, true);
@@ -42,19 +43,26 @@ impl Recorder {
             if let Some((began, notes)) = session.replaces.zip(self.shared.notes.upgrade()) {
                 let _ = notes.try_send((key.clone(), Note::Replaced(began)));
             }
-            segments(frames, of.end, session.mode)
+            let from = self.broadcasts().recorded_from(key, epoch);
+            let mut segments = segments(frames, (from, of.end), session.mode);
+            for it in &mut segments {
+                it.piece = self.broadcasts().labelled(key, it.piece);
+            }
+            segments
         });
         self.shared.tails.lock().push(Tail { of, by, segments });
         self.shared.wake_reader();
     }
 }
 
-fn segments(frames: Vec<Arrival>, end: Position, mode: RecordMode) -> Vec<Finished> {
+/// The frames before number `from` are not recorded.
+fn segments(frames: Vec<Arrival>, (from, end): (u64, Position), mode: RecordMode) -> Vec<Finished> {
     let (mut writer, mut segments) = (Writer::new(mode), Vec::new());
     let now_ms = node::clock::now_ms();
     for arrival in frames {
         match arrival {
             Arrival::InForce { frame, .. } => writer.prime(&frame),
+            Arrival::Numbered { seq, frame } if seq < from => writer.prime(&frame),
             Arrival::Numbered { seq, frame } => {
                 let at = Position { seq, ..end };
                 segments.extend(writer.push(&Sequenced { at, frame }, now_ms));

@@ -1,5 +1,7 @@
 //! Drives the [`Scheduler`] of jobs, and checks the rules from the admin API against the edges' configurations.
 
+mod channels;
+
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
@@ -15,7 +17,7 @@ use fabric::v1::jobs_server::{Jobs, JobsServer};
 use jobs::limits::REPORT_EVERY;
 use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
 use jobs::{Definition, Obstacle, Reason, Rule, Scheduler};
-use model::{LogIndex, StreamKey, VhostName};
+use model::{LogIndex, VhostName};
 use node::shutdown::Drain;
 use parking_lot::{Mutex, MutexGuard};
 use problems::{Code, HeldBack, Subject};
@@ -43,6 +45,8 @@ pub struct Service {
     slots: Slots,
     /// Stands for this cluster in the search for loops while this origin leads. Clusters may have equal names.
     mark: u64,
+    /// When this origin has started, in milliseconds since 1970.
+    started_ms: u64,
 }
 
 #[derive(Default)]
@@ -88,6 +92,7 @@ impl Service {
             stopped,
             slots: Slots::per_link(limits),
             mark: RandomState::new().hash_one(()),
+            started_ms: node::clock::now_ms(),
         }
     }
 
@@ -96,7 +101,16 @@ impl Service {
     }
 
     /// Schedules for ever. Only the leader tells the edges.
-    pub async fn run(self, mut lead: watch::Receiver<Leadership>) {
+    pub async fn run(self, lead: watch::Receiver<Leadership>) {
+        let scheduled = Notify::new();
+        tokio::join!(
+            self.recall_outages(lead.clone()),
+            self.schedule_for_ever(lead, &scheduled),
+            self.store_suffixes(&scheduled)
+        );
+    }
+
+    async fn schedule_for_ever(&self, mut lead: watch::Receiver<Leadership>, scheduled: &Notify) {
         let mut updates = self.raft.updates();
         self.load();
         loop {
@@ -119,6 +133,9 @@ impl Service {
                     .edges
                     .values_mut()
                     .for_each(|edge| edge.plan = None);
+            }
+            if is_leader {
+                scheduled.notify_one();
             }
             let ticks = is_due || self.state().scheduler.has_rules();
             let collect = (COLLECT_FACTOR * self.state().took).clamp(COLLECT, REPORT_EVERY / 2);
@@ -200,16 +217,6 @@ impl Service {
         self.load();
         drop(self.schedule(None).await);
         Rules::of(name, &self.state().scheduler, &own, known)
-    }
-
-    /// The publishes that the rules make renditions of a channel's stream.
-    pub async fn published_renditions(&self, name: &ChannelName) -> Vec<StreamKey> {
-        self.load();
-        drop(self.schedule(None).await);
-        let suffixes = jobs::Catalog::suffixes(self.state().scheduler.rules());
-        let paths = suffixes.iter().flat_map(|it| it.renditions_of(name));
-        let stream = |path: String| StreamKey::at_path(VhostName::default_vhost(), &path);
-        paths.flat_map(stream).collect()
     }
 
     /// See [`Scheduler::host_to_confirm`].

@@ -64,9 +64,10 @@ pub fn owner(
             name.strip_suffix(suffix.as_str()).filter(|_| is_source)
         })
     });
-    let guessed = (1..name.len().min(NAME_MAX + 1)).take_while(|_| suffixes.is_none());
-    let guessed = guessed.filter_map(|length| name.get(..length));
-    let candidates = std::iter::once(name).chain(by_rule).chain(guessed);
+    let guessed = with_suffixes(path).take_while(|_| suffixes.is_none());
+    let candidates = std::iter::once(name)
+        .chain(by_rule)
+        .chain(guessed.map(|it| it.0));
     let known = candidates.filter_map(|it| Some((it, visibility(it).filter(|_| is_name(it))?)));
     let (found, visibility) = known.min_by_key(|(_, it)| *it == Visibility::Public)?;
     Some(Owner {
@@ -76,18 +77,11 @@ pub fn owner(
     })
 }
 
-impl Suffixes {
-    /// The paths of the publishes that are renditions of a channel's stream.
-    pub fn renditions_of(&self, channel: &ChannelName) -> impl Iterator<Item = String> {
-        let path = channel.path();
-        let suffixes = self
-            .of
-            .has(&path)
-            .then_some(&self.suffixes)
-            .into_iter()
-            .flatten();
-        suffixes.map(move |it| format!("{path}{it}"))
-    }
+/// Each way to read a path as the stream of a channel and a suffix.
+pub fn with_suffixes(path: &str) -> impl Iterator<Item = (&str, &str)> {
+    let name = path.strip_prefix(APP).and_then(|it| it.strip_prefix('/'));
+    let name = name.unwrap_or_default();
+    (1..name.len().min(NAME_MAX + 1)).filter_map(|length| name.split_at_checked(length))
 }
 
 impl ChannelName {

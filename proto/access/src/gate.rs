@@ -93,6 +93,8 @@ pub struct Gate {
     /// `None` until an origin has reported the rules for renditions.
     suffixes: Option<Vec<Suffixes>>,
     channels: BTreeMap<ChannelName, Visibility>,
+    /// The suffixes in the rows of channels. They hold while the worker with their rule is away.
+    stored_suffixes: BTreeMap<ChannelName, Vec<String>>,
     /// The channels that tokens open while they are private.
     admitting_tokens: BTreeSet<ChannelName>,
     /// Private channels that were deleted, and the uptime until which their streams stay closed.
@@ -122,6 +124,7 @@ impl Gate {
             scripts: None,
             suffixes: None,
             channels: BTreeMap::new(),
+            stored_suffixes: BTreeMap::new(),
             admitting_tokens: BTreeSet::new(),
             deleted: BTreeMap::new(),
             deployed: BTreeSet::new(),
@@ -187,6 +190,7 @@ impl Gate {
             if self.unasked(&asked, &[], &terms) != Ok(None) {
                 return None;
             }
+            self.invite(&asked, &mut terms, now);
             let kicks = self.bans.kicks();
             Some(Grant::new(Granted {
                 asked,
@@ -310,6 +314,7 @@ impl Gate {
                 Some(Ok(_)) | None => return Ok(Need::Slot(wanted.clone())),
             }
         }
+        self.invite(&case.asked, &mut terms, now);
         Ok(Need::Nothing(Box::new(terms)))
     }
 
@@ -468,10 +473,15 @@ impl Gate {
     }
 
     fn review_granted(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {
-        let caller = &granted.asked.caller;
-        if caller.is_server {
-            return Ok(());
+        if !granted.asked.caller.is_server {
+            self.review_terms(granted, now)?;
+            self.invite(&granted.asked, &mut granted.terms, now);
         }
+        Ok(())
+    }
+
+    fn review_terms(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {
+        let caller = &granted.asked.caller;
         if self.policy.refuses(caller.peer.ip()) {
             return Err(Refusal::banned());
         }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use ::audience::{Broadcast, Dimension, History, Share, Summary};
 use ledger::tables::Tables;
-use model::StreamKey;
+use model::{Epoch, StreamKey, VhostName};
 
 use crate::response::{
     self, AudienceShare, AudienceShares, BroadcastSample, BroadcastSamples, Broadcasts,
@@ -60,7 +60,7 @@ impl AudienceRequest {
                 match page {
                     Some(page) => {
                         let named = all.map(|it| (position(&it), it));
-                        let (broadcasts, paging) = page.of(named, |_, it| show(it));
+                        let (broadcasts, paging) = page.of(named, |_, it| show(tables, it));
                         Shown::List(Broadcasts { broadcasts, paging })
                     }
                     None => {
@@ -74,7 +74,7 @@ impl AudienceRequest {
                 let broadcast = find(tables, stream, *id)?;
                 match is_csv {
                     true => Shown::Csv(csv::samples(&broadcast)),
-                    false => Shown::Broadcast(show_samples(&broadcast)),
+                    false => Shown::Broadcast(show_samples(tables, &broadcast)),
                 }
             }
             Self::History(seconds) => Shown::History(show_history(tables, *seconds, now_ms)),
@@ -94,12 +94,26 @@ fn find(tables: &Tables, stream: &StreamKey, id: Option<u64>) -> Result<Broadcas
     };
     let path = stream.path();
     let key = id.or_else(latest).map(|id| Summary::key_of(&path, id));
-    key.and_then(|key| tables.get(&key).row).ok_or_else(|| {
+    let by_stored_id = || {
+        let all = summaries(tables, Some(stream));
+        let own = all
+            .filter(|it| stored_id(tables, it) == id)
+            .max_by_key(|it| it.began)?;
+        tables.get(&Summary::key_of(&path, own.began)).row
+    };
+    let found = key.and_then(|key| tables.get(&key).row);
+    found.or_else(by_stored_id).ok_or_else(|| {
         Error::NotFound(match id {
             Some(id) => format!("{path} has no broadcast {id}; selvage audience lists the IDs"),
             None => format!("no broadcast of {path} is known"),
         })
     })
+}
+
+fn stored_id(tables: &Tables, summary: &Summary) -> Option<u64> {
+    let stream = StreamKey::at_path(VhostName::default_vhost(), &summary.stream).ok()?;
+    let id = settings::broadcast::id_at(tables, &stream, Epoch(summary.epoch), summary.seen_ms);
+    id.map(|it| it.0)
 }
 
 /// A text that sorts newer broadcasts first.
@@ -130,13 +144,14 @@ fn by<T>(
     fields.collect()
 }
 
-fn show(summary: &Summary) -> response::Broadcast {
+fn show(tables: &Tables, summary: &Summary) -> response::Broadcast {
     let totals = |_, it: &Share| AudienceShare {
         peak: it.peak,
         hours_watched: hours(it.watched_ms),
     };
     response::Broadcast {
         id: summary.began,
+        broadcast: stored_id(tables, summary),
         stream: summary.stream.clone(),
         began: summary.began,
         ended: (!summary.is_live).then_some(summary.seen_ms / 1_000),
@@ -151,7 +166,7 @@ fn show(summary: &Summary) -> response::Broadcast {
     }
 }
 
-fn show_samples(broadcast: &Broadcast) -> BroadcastSamples {
+fn show_samples(tables: &Tables, broadcast: &Broadcast) -> BroadcastSamples {
     let summary = &broadcast.summary;
     let samples = broadcast.samples().map(|sample| {
         let viewers = |index: usize, _: &Share| rounded(sample.shares[index], 2);
@@ -164,7 +179,7 @@ fn show_samples(broadcast: &Broadcast) -> BroadcastSamples {
         }
     });
     BroadcastSamples {
-        broadcast: show(summary),
+        broadcast: show(tables, summary),
         step: broadcast.step(),
         samples: samples.collect(),
     }

@@ -35,7 +35,7 @@ pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Stor
     let rows = lists.iter().filter_map(|list| list.catalog.as_ref());
     let catalog = rows.max_by_key(|row| (row.version, row.bound));
     let mut catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
-    catalog.marks = crate::sessions::Reports::of(lists).grouping.marks;
+    catalog.decisions = crate::sessions::Reports::of(lists).grouping.decisions;
     let recorded = catalog.recording.summary().map(|it| it.epoch);
     let mut pieces = BTreeSet::new();
     for list in lists {

@@ -17,6 +17,7 @@
 pub mod apps;
 pub mod audience;
 pub mod backup;
+pub mod broadcasts;
 mod call;
 pub mod channels;
 pub mod cluster;

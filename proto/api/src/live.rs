@@ -186,6 +186,7 @@ impl<'a> Live<'a> {
                 .collect(),
             recording_viewers: answers.values().map(|it| it.recording_viewers).sum(),
             traffic: traffic.collect(),
+            ..Observation::default()
         }
     }
 

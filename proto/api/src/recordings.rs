@@ -141,7 +141,7 @@ pub fn incomplete() -> Error {
     )
 }
 
-/// The catalog that an origin has reported, without the marks of sessions.
+/// The catalog that an origin has reported, without the decisions about sessions.
 #[must_use]
 pub fn catalog(row: &CatalogRow) -> Option<Catalog> {
     Some(Catalog {
@@ -163,8 +163,11 @@ pub fn join(lists: &[RecordingList]) -> Timeline {
     let pieces = lists
         .iter()
         .flat_map(|list| packed::unpack(&list.packed).unwrap_or_default());
-    let marks = Reports::of(lists).grouping.marks;
-    let catalog = newest(lists).map(|catalog| Catalog { marks, ..catalog });
+    let decisions = Reports::of(lists).grouping.decisions;
+    let catalog = newest(lists).map(|catalog| Catalog {
+        decisions,
+        ..catalog
+    });
     Timeline::of(&catalog.unwrap_or_default(), pieces)
 }
 

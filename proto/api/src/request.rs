@@ -2,6 +2,7 @@
 
 pub(crate) mod audience;
 pub(crate) mod backup;
+pub(crate) mod broadcasts;
 pub(crate) mod channels;
 mod import;
 pub(crate) mod keys;
@@ -20,6 +21,7 @@ use recording::Piece;
 pub use self::backup::Backup;
 pub use self::import::Import;
 use crate::audience::AudienceRequest;
+use crate::broadcasts::BroadcastRequest;
 use crate::channels::ChannelRequest;
 use crate::input::{
     Choice, ClientsQuery, Encoding, EventLogQuery, Files, PageQuery, StreamPath, StreamQuery, Text,
@@ -90,6 +92,8 @@ pub enum Request {
     DeleteRecording(StreamKey),
     /// Something about single sessions of a recording.
     Session(StreamKey, SessionRequest),
+    /// Something about the broadcasts of a stream.
+    Broadcast(StreamKey, BroadcastRequest),
     /// The names of a recording's segments.
     Segments(StreamKey),
     /// The file of a segment.

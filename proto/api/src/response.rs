@@ -10,6 +10,7 @@
 mod apps;
 mod audience;
 mod backup;
+mod broadcasts;
 mod channels;
 mod cluster;
 mod jobs;
@@ -28,6 +29,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 pub use self::apps::*;
 pub use self::audience::*;
 pub use self::backup::*;
+pub use self::broadcasts::*;
 pub use self::channels::*;
 pub use self::cluster::*;
 pub use self::jobs::*;

@@ -5,7 +5,10 @@ use std::sync::Arc;
 use ledger::tables::Schema as _;
 use messages::v1::{RecordingList, SessionMarks};
 use model::StreamKey;
-use recording::sessions::{Grouping, Marks, NoSession, Selector, Session, Tickets, Title};
+use recording::broadcast::Visibility;
+use recording::sessions::{
+    Decisions, Grouping, Marks, NoSession, Selector, Session, Tickets, Title,
+};
 
 use crate::Error;
 use crate::response::{self, Ticket};
@@ -35,9 +38,9 @@ pub enum SessionRequest {
 /// What some origins together know about the sessions of a stream.
 #[derive(Clone, Debug, Default)]
 pub struct Reports {
-    /// With the newest marks.
+    /// With the newest decisions.
     pub grouping: Grouping,
-    /// The entry of the log that wrote those marks.
+    /// The entry of the log that has changed them last.
     pub version: u64,
     /// How many origins have read their log, and so can tell what is hidden.
     pub certain: usize,
@@ -64,18 +67,23 @@ impl Reports {
         self.grouping.gap_ms = self.grouping.gap_ms.max(report.gap_ms);
         self.tickets.extend(Tickets::decode(&report.tickets));
         if report.version > self.version {
-            let Some(marks) = Marks::decode(&report.marks) else {
+            let decisions = match report.decisions.is_empty() {
+                true => Marks::decode(&report.marks).map(Decisions::from),
+                false => Decisions::decode(&report.decisions),
+            };
+            let Some(decisions) = decisions else {
                 return;
             };
-            (self.version, self.grouping.marks) = (report.version, Arc::new(marks));
+            (self.version, self.grouping.decisions) = (report.version, Arc::new(decisions));
         }
         self.certain += usize::from(!report.is_uncertain);
     }
 
-    /// Takes over the marks of earlier answers if they are newer. The origin that knew them may be silent now.
+    /// Takes over the decisions of earlier answers if they are newer. The origin that knew them may be silent now.
     pub fn remember(&mut self, earlier: &Self) {
         if earlier.version > self.version {
-            (self.version, self.grouping.marks) = (earlier.version, earlier.grouping.marks.clone());
+            self.version = earlier.version;
+            self.grouping.decisions = earlier.grouping.decisions.clone();
         }
     }
 
@@ -102,9 +110,10 @@ pub fn show(session: &Session<'_>) -> response::Session {
     let timeline = session.timeline();
     response::Session {
         id: session.id().0,
-        publishes: session.ids().map(|it| it.0).collect(),
+        publishes: session.ids().iter().map(|it| it.0).collect(),
         title: session.title.map(str::to_owned),
-        hidden: session.is_hidden,
+        hidden: session.visibility == Visibility::Hidden,
+        private: session.visibility == Visibility::Private,
         began: session.began_ms() / 1_000,
         seconds: timeline.duration_ms() / 1_000,
         bytes: timeline.bytes(),

@@ -49,7 +49,7 @@ pub struct Summary {
     /// The time on air for which there is a count.
     measured_ms: u64,
     /// The newest publish.
-    pub(crate) epoch: u64,
+    pub epoch: u64,
     /// The newest count, in thousandths.
     pub(crate) viewers: u64,
 }

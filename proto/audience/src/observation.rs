@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 pub struct Observation {
     /// The published streams, by path.
     pub streams: BTreeMap<String, Published>,
+    /// The IDs of the stored broadcasts among them. Other streams are divided into broadcasts by their pauses.
+    pub broadcasts: BTreeMap<String, u64>,
     /// Clients that play recordings or VOD files. Their traffic belongs to the history.
     pub recording_viewers: u64,
     /// The counters of the edges that have answered, by name.

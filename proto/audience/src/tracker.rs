@@ -42,6 +42,8 @@ pub struct Tracker {
 #[derive(Debug)]
 struct Tracked {
     broadcast: Broadcast,
+    /// The ID of the stored broadcast, once this tracker has seen it.
+    id: Option<u64>,
     saving: Saving,
 }
 
@@ -133,10 +135,11 @@ impl Tracker {
                 it.end(now_ms);
             }
         }
-        self.forget(now_ms);
+        self.forget(&observation.broadcasts, now_ms);
         for (stream, published) in &observation.streams {
             if published.source == Source::Encoder {
-                self.count(stream, published, now_ms);
+                let id = observation.broadcasts.get(stream).copied();
+                self.count(stream, published, id, now_ms);
             }
         }
     }
@@ -211,7 +214,8 @@ impl Tracker {
         summary.filter(|it| it.is_live)
     }
 
-    fn count(&mut self, stream: &str, published: &Published, now_ms: u64) {
+    /// `id` is that of the stored broadcast, if there is one.
+    fn count(&mut self, stream: &str, published: &Published, id: Option<u64>, now_ms: u64) {
         let key = self.current.get(stream);
         if let Some(tracked) = key.and_then(|key| self.tracked.get_mut(key)) {
             let summary = &tracked.broadcast.summary;
@@ -221,13 +225,20 @@ impl Tracker {
                 return;
             }
             let has_lasted = summary.is_live && summary.epoch == published.epoch;
-            if !is_ahead && (has_lasted || is_recent(summary, self.gap_ms, now_ms)) {
+            let is_near = has_lasted || is_recent(summary, self.gap_ms, now_ms);
+            if !is_ahead
+                && id
+                    .zip(tracked.id)
+                    .map_or(is_near, |(now, before)| now == before)
+            {
+                tracked.id = id;
                 return tracked.count(published, now_ms);
             }
         }
         if self.tracked.len() < TRACKED_MAX {
             let mut tracked = Tracked {
                 broadcast: Broadcast::new(stream, published.epoch, now_ms),
+                id,
                 saving: Saving::default(),
             };
             tracked.count(published, now_ms);
@@ -248,19 +259,28 @@ impl Tracker {
     fn adopt(&mut self, tables: &Tables, key: &str) -> Option<&mut Tracked> {
         let tracked = Tracked {
             broadcast: tables.get(key).row?,
+            id: None,
             saving: Saving::default(),
         };
         Some(self.tracked.entry(key.to_owned()).or_insert(tracked))
     }
 
     /// Drops the broadcasts that are stored and cannot be continued. When room is short, it also drops those that ended unwatched.
-    fn forget(&mut self, now_ms: u64) {
+    fn forget(&mut self, open: &BTreeMap<String, u64>, now_ms: u64) {
         let (gap_ms, is_crowded) = (self.gap_ms, self.tracked.len() > TRACKED_MAX / 2);
-        self.tracked.retain(|_, Tracked { broadcast, saving }| {
-            let summary = &broadcast.summary;
-            let is_needed = !saving.is_saved() || is_recent(summary, gap_ms, now_ms);
-            summary.is_live || is_needed && (summary.watched_ms > 0 || !is_crowded)
-        });
+        self.tracked.retain(
+            |_,
+             Tracked {
+                 broadcast,
+                 id,
+                 saving,
+             }| {
+                let summary = &broadcast.summary;
+                let is_open = id.is_some() && open.get(&summary.stream) == id.as_ref();
+                let is_needed = !saving.is_saved() || is_open || is_recent(summary, gap_ms, now_ms);
+                summary.is_live || is_needed && (summary.watched_ms > 0 || !is_crowded)
+            },
+        );
         self.current.retain(|_, key| self.tracked.contains_key(key));
     }
 

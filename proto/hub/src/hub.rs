@@ -420,6 +420,26 @@ impl Hub {
         stream.lock().publication()
     }
 
+    /// See [`Stream::next_frame`].
+    #[must_use]
+    pub fn next_frame(&self, key: &StreamKey, epoch: Epoch) -> Option<u64> {
+        let stream = self.streams.lock().by_key.get(key).cloned()?;
+        stream.lock().next_frame(epoch)
+    }
+
+    /// Whether the replicated log has ended a publish.
+    #[must_use]
+    pub fn is_over(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        self.streams.lock().is_over(key, epoch)
+    }
+
+    /// Whether this origin has applied the entry that granted a publish.
+    #[must_use]
+    pub fn has_applied(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        let streams = self.streams.lock();
+        streams.claims.get(key) == Some(&epoch) || streams.is_over(key, epoch)
+    }
+
     /// A segment of a stream could not be stored: asks its edge to continue the publish at another origin.
     pub fn hand_over(&self, key: &StreamKey) {
         if let Some((by, _)) = self.publication(key) {

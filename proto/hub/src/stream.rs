@@ -424,6 +424,13 @@ impl Stream {
         (holder.state == HolderState::Live).then_some((holder.by, epoch))
     }
 
+    /// The number of the next frame that the publisher's edge gives in this epoch, as far as this origin knows.
+    #[must_use]
+    pub fn next_frame(&self, epoch: Epoch) -> Option<u64> {
+        let publish = self.incarnations.iter().rfind(|it| it.epoch == epoch)?;
+        Some(publish.next().max(publish.replay_end))
+    }
+
     /// Whether there is neither a publisher nor a subscriber.
     #[must_use]
     pub fn is_idle(&self) -> bool {

@@ -450,7 +450,13 @@ impl Scheduler {
                 (Kind::Push | Kind::Pull, Some(only)) => drop(paths.insert(only)),
                 (Kind::Exchange, only) => paths.extend(only),
                 (Kind::Pull, None) => paths.extend(demand.keys()),
-                (Kind::Push | Kind::Renditions | Kind::Fallback | Kind::Conversion, _) => {
+                (Kind::Fallback, _) => paths.extend(
+                    published
+                        .iter()
+                        .chain(self.memos.keys())
+                        .map(String::as_str),
+                ),
+                (Kind::Push | Kind::Renditions | Kind::Conversion, _) => {
                     paths.extend(published.iter().map(String::as_str));
                 }
             }

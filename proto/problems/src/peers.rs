@@ -23,12 +23,12 @@ pub struct Lead {
     pub held: Vec<HeldBack>,
 }
 
-/// Jobs that the scheduler offers to no worker.
+/// Jobs that the scheduler offers to no worker, or a broadcast that a restart has interrupted.
 #[derive(Clone, Debug)]
 pub struct HeldBack {
     /// The kind of the problem.
     pub code: Code,
-    /// A job, or a rule with its pattern.
+    /// A job, a rule with its pattern, or a stream.
     pub subject: Subject,
     /// The reason, for operators.
     pub cause: String,

@@ -44,8 +44,8 @@ pub use self::imports::{ImportRefusal, ImportStep};
 use self::numbers::Numbers;
 pub(crate) use self::numbers::{Head, is_discontinuous};
 pub use self::proof::{Evidence, Owner, Verdict, Verdicts};
+use crate::decisions::Decisions;
 use crate::limits::SESSIONS_MAX;
-use crate::marks::Marks;
 use crate::piece::Piece;
 
 /// An import has its wall time as its epoch. No log grants such an epoch.
@@ -67,8 +67,8 @@ pub struct Catalog {
     pub last: Epoch,
     /// When this log was founded or restored.
     pub start: LogStart,
-    /// Says which single sessions were deleted.
-    pub marks: Arc<Marks>,
+    /// Says which single broadcasts were deleted.
+    pub decisions: Arc<Decisions>,
 }
 
 /// The beginning of a log. Sessions that are older, and that the row does not list, were recorded under another log.
@@ -181,7 +181,7 @@ impl Default for Catalog {
             bound: Epoch(u64::MAX),
             last: Epoch(0),
             start: LogStart::UNKNOWN,
-            marks: Arc::default(),
+            decisions: Arc::default(),
         }
     }
 }
@@ -241,7 +241,7 @@ impl Catalog {
         let floor = &self.recording.floor;
         let (mut runs, mut garbage) = (Vec::new(), Vec::new());
         for mut pieces in sessions(pieces) {
-            garbage.extend(pieces.extract_if(.., |piece| self.marks.is_deleted(piece)));
+            garbage.extend(pieces.extract_if(.., |piece| self.decisions.is_deleted(piece)));
             if pieces.is_empty() {
                 continue;
             }

@@ -115,21 +115,24 @@ impl Content {
         configs.frames().to_vec()
     }
 
+    /// The same with the stamps that HLS needs to begin there.
+    pub(crate) fn context_at(&self, index: usize) -> Vec<Frame> {
+        let before = self.frames[..index].iter().map(|it| &it.frame);
+        let mut before = self.in_force.iter().chain(before);
+        let mut context = self.in_force_at(index);
+        context.extend(before.rfind(|frame| frame.is_boundary()).cloned());
+        let is_silence = |frame: &&Frame| segment::silence::times(frame).is_some();
+        context.extend(self.in_force.iter().filter(is_silence).cloned());
+        context
+    }
+
     /// The frames from number `from` on as a segment of HLS. `None` if HLS cannot carry the codecs.
     #[must_use]
     pub fn segment(&self, piece: &Piece, from: u64) -> Option<Whole> {
         let first = self.frames.partition_point(|item| item.at.seq < from);
-        let (before, frames) = self.frames.split_at(first);
-        let before = self
-            .in_force
-            .iter()
-            .chain(before.iter().map(|it| &it.frame));
-        let mut in_force = self.in_force_at(first);
-        in_force.extend(before.rev().find(|frame| frame.is_boundary()).cloned());
-        let is_silence = |frame: &&Frame| segment::silence::times(frame).is_some();
-        in_force.extend(self.in_force.iter().filter(is_silence).cloned());
+        let frames = self.frames[first..].iter().map(|it| &it.frame);
         let end = MediaTime(piece.time.0.saturating_add(piece.duration_ms));
-        segment::film::whole(&in_force, frames.iter().map(|it| &it.frame), Some(end))
+        segment::film::whole(&self.context_at(first), frames, Some(end))
     }
 
     /// Where decoders can begin, to show what is at `time`: the index of the last key frame until then. `from` is the

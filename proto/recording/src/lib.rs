@@ -17,6 +17,7 @@
 //!
 //! | module | decides |
 //! |---|---|
+//! | [`broadcast`], [`sessions`] | where a broadcast begins and ends, and who may get its segments |
 //! | [`seal`] | whether a file is whole, and which Raft log it belongs to |
 //! | [`manifest`] | which files of a folder are claimed, verified, damaged or gone |
 //! | [`Catalog::verdict`] | whether a segment that is not played is removed, adopted or left alone |
@@ -25,9 +26,11 @@
 
 #![forbid(unsafe_code)]
 
+pub mod broadcast;
 mod catalog;
 mod content;
 mod continuation;
+mod decisions;
 mod ends;
 mod export;
 pub mod film;
@@ -36,6 +39,7 @@ pub mod film;
 pub mod fuzzing;
 mod gaps;
 mod import;
+mod label;
 pub mod limits;
 pub mod manifest;
 mod marks;

@@ -1,4 +1,6 @@
-//! The row that the Raft log has for the sessions of one stream.
+//! The row in which release 0.4.0 has stored the titles, hidden and deleted sessions of one stream.
+//!
+//! The row still applies to segments without a [label](crate::broadcast::Label). It is changed only while an origin runs 0.4.0.
 
 mod span;
 
@@ -133,12 +135,6 @@ impl Marks {
         self.has_deleted(&Span::of(piece))
     }
 
-    /// Whether a segment belongs to a hidden or deleted session.
-    #[must_use]
-    pub fn withholds(&self, piece: &Piece) -> bool {
-        self.is_deleted(piece) || self.is_hidden(&Span::of(piece))
-    }
-
     /// The newest stop.
     #[must_use]
     pub fn stop(&self) -> Option<Stop> {
@@ -236,7 +232,7 @@ impl Marks {
         gap_ms > 0
             && earlier.span.epoch < later.span.epoch
             && (from_ms..=earlier.ended_ms.saturating_add(gap_ms)).contains(&later.span.from_ms)
-            && self.ended.binary_search(&earlier.span.epoch).is_err()
+            && !self.has_ended(earlier.span.epoch)
     }
 
     pub(crate) fn has_deleted(&self, span: &Span) -> bool {
@@ -244,6 +240,25 @@ impl Marks {
         let same = self.deleted[first..].iter();
         same.take_while(|it| it.epoch == span.epoch)
             .any(|it| it.overlaps(span))
+    }
+
+    /// These marks without the labels in `replaced`, and with further labels and ends. The result may not fit into a row.
+    pub(crate) fn overlaid(&self, replaced: &[Span], more: Vec<Change>, ended: Vec<Epoch>) -> Self {
+        let mut all = self.clone();
+        all.labels
+            .retain(|old| !replaced.iter().any(|it| it.overlaps(&old.span)));
+        all.labels.extend(more.into_iter().flat_map(|it| it.labels));
+        all.ended.extend(ended);
+        all.normalize();
+        all
+    }
+
+    pub(crate) fn has_ended(&self, epoch: Epoch) -> bool {
+        self.ended.binary_search(&epoch).is_ok()
+    }
+
+    pub(crate) fn withholds_any(&self) -> bool {
+        self.hides_any() || !self.deleted.is_empty()
     }
 
     pub(crate) fn hides_any(&self) -> bool {

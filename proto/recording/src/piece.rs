@@ -29,7 +29,8 @@ pub struct Piece {
     pub time: MediaTime,
     /// Milliseconds of media, to the beginning of the next piece.
     pub duration_ms: u64,
-    /// Counts publishes and changed configurations: pieces with another number need new decoders.
+    /// Counts publishes and changed configurations: pieces with another number need new decoders. The upper digits
+    /// are the [label](Self::label).
     pub discontinuity: u64,
     /// The length of the file.
     pub bytes: u64,

@@ -144,8 +144,7 @@ pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
 
 /// Milliseconds of a piece that are not in the one before.
 fn length(entry: &Entry) -> u64 {
-    let end = entry.piece.time.0 + entry.piece.duration_ms;
-    end.saturating_sub(entry.time.0)
+    entry.end_ms().saturating_sub(entry.position_ms)
 }
 
 #[cfg(test)]

@@ -1,16 +1,18 @@
-//! Sessions: the broadcasts of a recording, which operators name, hide and delete.
+//! Sessions: the recordings of single broadcasts.
 //!
-//! A session is one publish, or several with short pauses between them, as when an encoder reconnects. Sessions are not
-//! stored: a [`Grouping`] finds them in a [`Timeline`]. Only the decisions of operators are stored, as [`Marks`] on publishes.
-//!
-//! Two logs may have granted the same epoch, so a mark names its publish by the epoch and a range of wall times.
+//! A [`Grouping`] divides a [`Timeline`] by the labels of its segments. Segments of release 0.4.0 have none: there, a session is one
+//! publish, or several with short pauses between them. Such a session gets a [row](Session::to_row) when an operator first changes it.
 
+mod adoption;
 mod clip;
+mod compat;
 mod file_name;
 #[cfg(test)]
 mod tests;
 mod tickets;
+mod trimming;
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,9 +22,11 @@ use model::Epoch;
 pub use self::clip::{Clip, parse_time};
 pub use self::file_name::{content_disposition, file_name};
 pub use self::tickets::Tickets;
-use crate::catalog::Recording;
+use crate::broadcast::{Broadcast, Part, Visibility};
+pub use crate::decisions::{Audience, Decisions, Unlabelled};
+use crate::marks::Publish;
 pub use crate::marks::{Change, Full, Inventory, Marks, Stop, TITLE_CHARS_MAX, Title};
-use crate::marks::{DATING_MS, Publish, Span};
+use crate::piece::Piece;
 use crate::timeline::{Entry, Timeline};
 
 /// How long an edge uses what the origins have said about a recording. A change is acknowledged only after this time.
@@ -31,9 +35,9 @@ pub const CACHED_FOR: Duration = Duration::from_secs(1);
 /// Divides recordings into sessions.
 #[derive(Clone, Debug, Default)]
 pub struct Grouping {
-    /// The marks of the recording.
-    pub marks: Arc<Marks>,
-    /// The longest pause between two publishes of one session. With 0, each publish is a session.
+    /// The broadcasts and marks of the recording.
+    pub decisions: Arc<Decisions>,
+    /// The longest pause between two publishes of one session without labels. With 0, each such publish is a session.
     pub gap_ms: u64,
 }
 
@@ -41,10 +45,12 @@ pub struct Grouping {
 #[derive(Clone, Debug)]
 pub struct Session<'a> {
     publishes: Vec<&'a [Entry]>,
+    /// The stored broadcast, if there is one.
+    pub broadcast: Option<&'a Broadcast>,
     /// The title that an operator has given it.
     pub title: Option<&'a str>,
-    /// Viewers get nothing of it.
-    pub is_hidden: bool,
+    /// The strictest visibility among its segments.
+    pub visibility: Visibility,
     /// No session follows it.
     pub is_last: bool,
 }
@@ -52,7 +58,7 @@ pub struct Session<'a> {
 /// How an operator names a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Selector {
-    /// The epoch of any of its publishes.
+    /// The ID of its broadcast, or the epoch of any of its publishes.
     pub id: Epoch,
     /// When it began, in seconds since 1970. It decides only between sessions with the same ID.
     pub began: Option<u64>,
@@ -75,32 +81,56 @@ impl Grouping {
     /// The sessions of a recording, the oldest first.
     #[must_use]
     pub fn sessions<'a>(&'a self, timeline: &'a Timeline) -> Vec<Session<'a>> {
+        let decisions = &*self.decisions;
+        let is_same = |a: &Entry, b: &Entry| {
+            let (a, b) = (&a.piece, &b.piece);
+            a.label().is_some() && a.label() == b.label() || self.group(a) == self.group(b)
+        };
         let mut sessions: Vec<Session<'a>> = Vec::new();
-        let mut before: Option<Publish> = None;
-        for entries in timeline.publishes() {
-            let publish = publish_of(entries);
-            if !before.is_some_and(|it| self.marks.joins(&it, &publish, self.gap_ms)) {
+        let (mut indexes, mut last) = (BTreeMap::new(), 0);
+        let mut unlabelled: Option<Publish> = None;
+        for entries in timeline.publishes().flat_map(|it| it.chunk_by(is_same)) {
+            let (publish, group) = (publish_of(entries), self.group(&entries[0].piece));
+            let broadcast = decisions.owner(&entries[0].piece);
+            let joins = |it: Publish| decisions.marks.joins(&it, &publish, self.gap_ms);
+            last = match group {
+                Some(group) => *indexes.entry(group).or_insert(sessions.len()),
+                None if unlabelled.is_some_and(joins) => last,
+                None => sessions.len(),
+            };
+            if last == sessions.len() {
                 sessions.push(Session {
                     publishes: Vec::new(),
-                    title: None,
-                    is_hidden: false,
+                    broadcast,
+                    title: broadcast.map(|it| &*it.title).filter(|it| !it.is_empty()),
+                    visibility: Visibility::Public,
                     is_last: false,
                 });
             }
-            if let Some(session) = sessions.last_mut() {
-                session.publishes.push(entries);
-                session.is_hidden |= self.marks.is_hidden(&publish.span);
-                session.title = self.marks.title(&publish.span).or(session.title);
+            let session = &mut sessions[last];
+            session.publishes.push(entries);
+            for entry in entries {
+                let visibility = decisions.visibility(&entry.piece, broadcast);
+                session.visibility = session.visibility.max(visibility);
             }
-            before = Some(publish);
+            unlabelled = group.is_none().then_some(publish);
+            if unlabelled.is_some() {
+                session.title = decisions.marks.title(&publish.span).or(session.title);
+            }
         }
-        if let Some(last) = sessions.last_mut() {
+        if let Some(last) = sessions.get_mut(last) {
             last.is_last = true;
         }
         sessions
     }
 
-    /// The newest session that has a publish with this epoch.
+    /// What the segments of one broadcast have in common: the tag, and the ID if there is a row.
+    fn group(&self, piece: &Piece) -> Option<(u64, Option<Epoch>)> {
+        let row = self.decisions.owner(piece).map(|it| (it.tag, Some(it.id)));
+        row.or(piece.label().map(|it| (it.tag, None)))
+    }
+
+    /// The newest session with this ID.
     #[must_use]
     pub fn newest<'a>(&'a self, timeline: &'a Timeline, id: Epoch) -> Option<Session<'a>> {
         self.sessions(timeline).into_iter().rfind(|it| it.has(id))
@@ -119,7 +149,10 @@ impl Grouping {
         found.retain(|it| it.has(selector.id));
         if found.len() > 1 {
             let times = found.iter().map(|it| it.began_ms() / 1_000).collect();
-            found.retain(|it| Some(it.began_ms() / 1_000) == selector.began);
+            let is_meant = |ms: u64| Some(ms / 1_000) == selector.began;
+            found.retain(|it| {
+                is_meant(it.began_ms()) || it.broadcast.is_some_and(|it| is_meant(it.began_ms))
+            });
             if found.len() != 1 {
                 return Err(NoSession::Ambiguous(times));
             }
@@ -127,36 +160,58 @@ impl Grouping {
         found.pop().ok_or(NoSession::Unknown)
     }
 
-    /// The recording without its hidden sessions, and whether it still has the last session.
+    /// What an audience may get of a recording, and whether that still has the last segment.
     #[must_use]
-    pub fn for_viewers(&self, timeline: &Arc<Timeline>) -> (Arc<Timeline>, bool) {
-        if !self.marks.hides_any() {
+    pub fn for_audience(
+        &self,
+        timeline: &Arc<Timeline>,
+        audience: Audience,
+    ) -> (Arc<Timeline>, bool) {
+        let part = |it: &Entry| self.decisions.part_for(&it.piece, audience);
+        let mut all = timeline.entries().iter();
+        if !self.decisions.marks.hides_any() && all.all(|it| part(it) == Some(Part::default())) {
             return (timeline.clone(), true);
         }
+        // A mark of 0.4.0 also hides the publishes that have joined its session.
         let mut sessions = self.sessions(timeline);
-        let has_last = sessions.last().is_none_or(|last| !last.is_hidden);
-        sessions.retain(|it| !it.is_hidden);
-        let mut shown = Timeline::of_publishes(sessions.into_iter().flat_map(|it| it.publishes));
+        sessions.retain(|it| !it.is_unlabelled() || audience.may_get(it.visibility));
+        let entries = sessions.iter().flat_map(Session::entries);
+        let mut shown = Timeline::of_some(entries.filter_map(|it| part(it)?.of_entry(*it)));
         // The first media sequence number must not move while a hidden session grows.
         shown.head = timeline.head;
+        let last = |it: &Timeline| it.entries().last().map(|last| last.piece);
+        let has_last = last(&shown) == last(timeline);
         (Arc::new(shown), has_last)
     }
 }
 
 impl Session<'_> {
-    /// The epoch of its first publish.
+    /// The ID of its broadcast, or else the epoch of its first publish.
     #[must_use]
     pub fn id(&self) -> Epoch {
-        self.publishes[0][0].piece.epoch
+        let first = self.publishes[0][0].piece.epoch;
+        self.broadcast.map_or(first, |it| it.id)
     }
 
-    /// The epochs of all its publishes. Each of them names the session.
-    pub fn ids(&self) -> impl Iterator<Item = Epoch> {
-        self.publishes.iter().map(|entries| entries[0].piece.epoch)
+    /// One ID for each of its publishes. Each of them names the session.
+    #[must_use]
+    pub fn ids(&self) -> Vec<Epoch> {
+        // A publish that two broadcasts share names the earlier one.
+        let least = self.broadcast.map_or(Epoch(0), |it| it.id);
+        let epochs = self.publishes.iter().map(|it| it[0].piece.epoch.max(least));
+        let mut ids: Vec<Epoch> = epochs.collect();
+        ids.dedup();
+        ids
     }
 
     fn has(&self, id: Epoch) -> bool {
-        self.ids().any(|it| it == id)
+        self.id() == id || self.ids().contains(&id)
+    }
+
+    /// The epoch of its last publish.
+    #[must_use]
+    pub fn last_epoch(&self) -> Epoch {
+        self.publishes[self.publishes.len() - 1][0].piece.epoch
     }
 
     /// When it began: milliseconds since 1970.
@@ -168,76 +223,15 @@ impl Session<'_> {
     /// The session as a recording of its own.
     #[must_use]
     pub fn timeline(&self) -> Timeline {
-        Timeline::of_publishes(self.publishes.iter().copied())
+        Timeline::of_some(self.entries().copied())
     }
 
-    /// Gives the session another title, or hides or shows it. `timeline` is the whole recording. With `may_have_more`, the
-    /// session still grows or a store has not answered, so the marks also cover segments that are not known yet.
-    #[must_use]
-    pub fn relabel(
-        &self,
-        timeline: &Timeline,
-        title: Option<&Title>,
-        is_hidden: Option<bool>,
-        may_have_more: bool,
-    ) -> Change {
-        let extent = |publish: &Publish| match may_have_more {
-            true => Span {
-                from_ms: 0,
-                until_ms: u64::MAX,
-                ..publish.span
-            },
-            false => publish.extent(),
-        };
-        let title = title.map(Title::as_str).or(self.title);
-        Change::label(
-            self.spans(timeline, extent),
-            title.unwrap_or_default(),
-            is_hidden.unwrap_or(self.is_hidden),
-        )
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.publishes.iter().copied().flatten()
     }
 
-    /// Deletes the session: its segments in `timeline`, and those that the catalog's `row` lists for the same publishes.
-    /// Unless `is_all`, a store may have further segments, which stay hidden if the session is.
-    #[must_use]
-    pub fn delete(&self, timeline: &Timeline, row: &Recording, is_all: bool) -> Change {
-        let extent = |publish: &Publish| {
-            let listed = row.publishes().filter(|it| it.span.overlaps(&publish.span));
-            listed
-                .map(|it| it.extent())
-                .fold(publish.extent(), |all, more| Span {
-                    epoch: all.epoch,
-                    from_ms: all.from_ms.min(more.from_ms),
-                    until_ms: all.until_ms.max(more.until_ms),
-                })
-        };
-        let untitled = Title::default();
-        let stays_hidden = self.is_hidden && !is_all;
-        self.relabel(timeline, Some(&untitled), Some(stays_hidden), !is_all)
-            .deleting(self.spans(timeline, extent))
-    }
-
-    /// The `extent` of each publish, without the publishes to which another log has granted the same epoch.
-    fn spans(&self, timeline: &Timeline, extent: impl Fn(&Publish) -> Span) -> Vec<Span> {
-        let all: Vec<Span> = timeline.publishes().map(|it| publish_of(it).span).collect();
-        // The last wall time that belongs to the earlier publish. Both use it, so that their marks never overlap.
-        let border = |earlier: &Span, later: &Span| {
-            let before_later = later.from_ms.saturating_sub(DATING_MS + 1);
-            before_later.max(earlier.until_ms)
-        };
-        let limited = |own: Publish| {
-            let mut span = extent(&own);
-            for other in all.iter().filter(|it| it.epoch == own.span.epoch) {
-                if other.from_ms > own.span.until_ms {
-                    span.until_ms = span.until_ms.min(border(&own.span, other));
-                } else if other.until_ms < own.span.from_ms {
-                    span.from_ms = span.from_ms.max(border(other, &own.span) + 1);
-                }
-            }
-            span
-        };
-        let publishes = self.publishes.iter().map(|it| publish_of(it));
-        publishes.map(limited).collect()
+    fn is_unlabelled(&self) -> bool {
+        self.broadcast.is_none() && self.publishes[0][0].piece.label().is_none()
     }
 }
 

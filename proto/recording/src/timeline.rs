@@ -29,7 +29,7 @@ pub struct Entry {
     pub from: u64,
     /// The publisher's time there.
     pub time: MediaTime,
-    /// At the end of a [clip](crate::sessions::Clip): frames with this publisher's time or a later one do not count.
+    /// At the end of a [clip](crate::sessions::Clip) or a [trim](crate::broadcast::Trim): frames with this publisher's time or a later one do not count.
     pub until: Option<MediaTime>,
 }
 
@@ -71,14 +71,19 @@ impl Timeline {
         this
     }
 
-    fn append(&mut self, publish: &[Piece]) {
-        let first = publish[0];
+    /// `first` begins a publish.
+    fn add_gap(&mut self, first: &Piece) {
         if first.mode == RecordMode::AppendWithGap
             && let Some(last) = self.entries.last()
         {
             let ended = last.piece.wall_ms + last.piece.duration_ms;
             self.duration_ms += first.wall_ms.saturating_sub(ended);
         }
+    }
+
+    fn append(&mut self, publish: &[Piece]) {
+        let first = publish[0];
+        self.add_gap(&first);
         let mut next = first.first;
         let mut ends = first.time;
         for piece in publish {
@@ -113,11 +118,18 @@ impl Timeline {
             .chunk_by(|a, b| a.piece.epoch == b.piece.epoch && a.piece.next <= b.from)
     }
 
-    /// Some of [`Self::publishes`] as a recording of their own.
-    pub(crate) fn of_publishes<'a>(publishes: impl IntoIterator<Item = &'a [Entry]>) -> Self {
+    /// Some segments of a recording, in order, as a recording of their own.
+    pub(crate) fn of_some(entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut this = Self::default();
-        for entries in publishes {
-            this.append(&entries.iter().map(|it| it.piece).collect::<Vec<_>>());
+        for mut entry in entries {
+            let before = this.entries.last().map(|last| last.piece);
+            if before.is_some_and(|it| it.epoch != entry.piece.epoch || it.next > entry.from) {
+                this.add_gap(&entry.piece);
+            }
+            entry.position_ms = this.duration_ms;
+            this.duration_ms = this.duration_ms.max(entry.end_ms());
+            this.bytes += entry.piece.bytes;
+            this.entries.push(entry);
         }
         this
     }
@@ -247,7 +259,9 @@ mod tests {
         let pieces =
             pieces.map(|(epoch, began, first)| piece(epoch, began, first, first + 600, mode));
         let timeline = Timeline::new(pieces);
-        let alone = timeline.publishes().map(|it| Timeline::of_publishes([it]));
+        let alone = timeline
+            .publishes()
+            .map(|it| Timeline::of_some(it.to_vec()));
         let alone: Vec<_> = alone.collect();
         let durations: Vec<_> = alone.iter().map(Timeline::duration_ms).collect();
         assert_eq!(durations, [6_000, 12_000, 6_000]);

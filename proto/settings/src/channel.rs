@@ -38,6 +38,9 @@ pub struct Channel {
     pub record: Option<Command>,
     /// The destinations, the camera, the qualities and the fallback, in the order of their names.
     pub jobs: Vec<Job>,
+    /// The suffixes that [published renditions](crate::rendition) of the channel have had.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub suffixes: Vec<String>,
 }
 
 json_table!(Channel, "channel-settings");

@@ -168,6 +168,8 @@ pub struct ForGate {
     channels: Vec<(ChannelName, Option<Visibility>)>,
     /// Whether each changed channel admits tokens.
     tokens: Vec<(ChannelName, bool)>,
+    /// A deleted channel is not listed, because its renditions stay closed for a while.
+    suffixes: Vec<(ChannelName, Vec<String>)>,
     deployed: Vec<(String, bool)>,
 }
 
@@ -195,6 +197,10 @@ impl ForGate {
             let admits = channel.is_some_and(|it| it.settings.admit_tokens);
             Some((row.path.key::<Channel>()?.parse().ok()?, admits))
         });
+        let suffixes = after.since(before, Channel::TABLE).filter_map(|row| {
+            let channel = row.after?.row::<Channel>()?;
+            Some((row.path.key::<Channel>()?.parse().ok()?, channel.suffixes))
+        });
         let deployed = after.since(before, Deployment::TABLE).filter_map(|row| {
             let current = row.after.and_then(|it| it.row::<Deployment>()?.current);
             Some((row.path.key::<Deployment>()?.to_owned(), current.is_some()))
@@ -207,6 +213,7 @@ impl ForGate {
                 .collect(),
             channels: channels.collect(),
             tokens: tokens.collect(),
+            suffixes: suffixes.collect(),
             deployed: deployed.collect(),
         }
     }
@@ -225,6 +232,9 @@ impl ForGate {
         }
         for (name, admits) in self.tokens {
             is_less |= gate.set_admits_tokens(name, admits);
+        }
+        for (name, suffixes) in self.suffixes {
+            is_less |= gate.set_suffixes(name, suffixes);
         }
         for (app, is_deployed) in self.deployed {
             gate.set_deployed(&app, is_deployed);

@@ -7,6 +7,7 @@
 //! | module | rows |
 //! |---|---|
 //! | [`channel`] | a channel, with its stream key, its recording command and its rules for jobs; [`request`] changes it |
+//! | [`broadcast`] | the broadcasts of channels and recorded streams |
 //! | [`link`] | the share links and previews of channels |
 //! | [`key`], [`ban`] | other issued keys; bans |
 //! | [`rule`], [`record`] | rules for jobs and recording commands of streams without a channel |
@@ -21,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 pub mod ban;
+pub mod broadcast;
 pub mod channel;
 mod command;
 pub mod compat;
@@ -33,6 +35,7 @@ pub mod migration;
 pub mod poster;
 pub mod record;
 mod refusal;
+pub mod rendition;
 pub mod request;
 mod row;
 pub mod rule;

@@ -6,6 +6,7 @@
 //! | visibility, links, previews | keys with [reserved names](Reserved), and labels in the table `channel-links` |
 //! | stream key, other keys, bans | [`ledger::access`] |
 //! | recording command, rules | their tables, as for any stream |
+//! | the privacy of recordings | that of the channel at the time of each request |
 //! | deployments | [hidden shared objects](objects) |
 //!
 //! The first transaction freezes the old keys. Each of the [`steps`] then moves whole items, and the last one writes the
@@ -19,6 +20,8 @@ use access::channel::ChannelName;
 use ledger::Snapshot;
 use ledger::tables::{Draft, Path, Schema, Tables, Transaction};
 use model::LogIndex;
+use recording::broadcast::Visibility;
+use recording::sessions::Unlabelled;
 use serde::{Deserialize, Serialize};
 
 use crate::ban::Ban;
@@ -29,7 +32,7 @@ use crate::link::{self, Link};
 use crate::poster::Poster;
 use crate::row::json_table;
 use crate::upload::Chunk;
-use crate::{Refusal, record, rule};
+use crate::{Refusal, broadcast, record, rule};
 
 /// A step ends with the item that crosses this size. An entry has at most 512 KiB.
 const STEP_BYTES: usize = 128 << 10;
@@ -259,6 +262,10 @@ impl<'a> Steps<'a> {
             ..old.convert(private)
         };
         rule::adopt(draft, name, &mut row);
+        if private {
+            let close = |it: &mut Unlabelled| *it = Unlabelled::all(Visibility::Private);
+            broadcast::change_unlabelled(draft, &name.stream(), close);
+        }
         draft.remove::<record::Command>(&command);
         draft.remove::<OldChannel>(name.as_str());
         draft.put(name.as_str(), Some(&row));

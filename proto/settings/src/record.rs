@@ -20,6 +20,12 @@ pub fn of(tables: &Tables, stream: &StreamKey) -> Option<Command> {
     of_channel.max(tables.get(&stream.to_string()).row)
 }
 
+/// The time of that command, or 0.
+#[must_use]
+pub fn time_of(tables: &Tables, stream: &StreamKey) -> u64 {
+    of(tables, stream).map_or(0, |it| it.at_ms)
+}
+
 /// The streams that have a command.
 pub fn streams(tables: &Tables) -> impl Iterator<Item = StreamKey> {
     let channels = Channel::all(tables).filter(|(_, it)| it.record.is_some());

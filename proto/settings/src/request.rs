@@ -8,7 +8,7 @@ use crate::channel::{CHANNELS_MAX, Changes, Channel, Settings, unknown};
 use crate::key::{self, Key, Named, PUBLISH, SecretHash};
 use crate::link::{self, Link};
 use crate::poster::Poster;
-use crate::{Refusal, record, rule};
+use crate::{Refusal, broadcast, record, rule};
 
 /// A request that changes one channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -198,7 +198,14 @@ impl Edit<'_, '_> {
         }
         // An operator repeats such a request until all edges have confirmed it.
         self.changed.concerns_edges = settings.private.or(settings.admit_tokens).is_some();
+        let was_private = row.settings.private;
         row.settings = settings.apply(row.settings);
+        if row.settings.private != was_private {
+            broadcast::switch(self.draft, &self.name.stream(), self.now_ms);
+        }
+        if settings.open_broadcasts == Some(true) {
+            broadcast::open_private(self.draft, &self.name.stream(), self.now_ms);
+        }
         self.store(&row);
     }
 
@@ -212,6 +219,10 @@ impl Edit<'_, '_> {
         self.remove_rules(rules);
         self.take_key(&row);
         link::revoke_all(self.draft, self.name);
+        if row.settings.private {
+            broadcast::switch(self.draft, &self.name.stream(), self.now_ms);
+        }
+        broadcast::detach_renditions(self.draft, self.name, &row);
         self.draft.remove::<Channel>(self.name.as_str());
         if let Some(poster) = row.poster {
             poster.upload().remove(self.draft);

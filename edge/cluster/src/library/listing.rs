@@ -1,6 +1,6 @@
 //! Asks all origins for the segments of a recording, and joins their answers by the catalog.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use api::sessions::Reports;
@@ -26,10 +26,11 @@ const LATE_MS: u64 = 60_000;
 /// What the origins have said about a recording.
 #[derive(Clone, Default)]
 pub(super) struct Listing {
-    /// With the hidden sessions.
+    /// For operators.
     pub(super) found: Found,
-    /// Without them.
-    shown: Found,
+    /// For viewers without a link, and with one. Each is made when it is first needed.
+    shown: OnceLock<Found>,
+    invited: OnceLock<Found>,
     reports: Reports,
     /// All origins and the object store have answered.
     pub(super) is_complete: bool,
@@ -40,10 +41,13 @@ pub(super) struct Listing {
 
 impl Listing {
     pub(super) fn found_by(&self, audience: Audience) -> Found {
-        match audience {
-            Audience::Viewer => self.shown.clone(),
-            Audience::Operator => self.found.clone(),
-        }
+        let part = match audience {
+            Audience::Viewer => &self.shown,
+            Audience::Invited => &self.invited,
+            Audience::Operator => return self.found.clone(),
+        };
+        part.get_or_init(|| self.found.for_audience(audience))
+            .clone()
     }
 }
 
@@ -232,7 +236,7 @@ impl Answers {
         let catalog = self.catalog.filter(|_| !head.is_file);
         let mut catalog = catalog.map(|(_, catalog)| catalog).unwrap_or_default();
         let grouping = self.reports.grouping.clone();
-        catalog.marks = grouping.marks.clone();
+        catalog.decisions = grouping.decisions.clone();
         let timeline = Timeline::of(&catalog, self.pieces);
         let timeline = Arc::new(match head.is_file {
             true => timeline,
@@ -282,7 +286,8 @@ impl Answers {
         }
         let is_slow = why.is_some() && head.store_is_slow && head.store_error.is_empty();
         Listing {
-            shown: found.for_viewers(),
+            shown: OnceLock::new(),
+            invited: OnceLock::new(),
             found,
             reports: self.reports,
             is_complete,

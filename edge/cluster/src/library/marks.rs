@@ -10,11 +10,12 @@ use model::StreamKey;
 use node::origins::gather;
 use quick_cache::sync::Cache;
 use recording::Piece;
+use recording::broadcast::Part;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::listing::{OTHERS_TIMEOUT, list};
-use super::{FRESH, Library, Missing, PATIENCE, PREPARING_AGAIN, PREPARING_PATIENCE};
+use super::{Audience, FRESH, Library, Missing, PATIENCE, PREPARING_AGAIN, PREPARING_PATIENCE};
 use edge_config::limits::RECORDINGS_KNOWN;
 
 /// The newest answers about each stream.
@@ -34,13 +35,16 @@ impl KnownMarks {
 }
 
 impl Library {
-    /// Checks that a segment belongs to no hidden or deleted session.
-    pub async fn check_shown(&self, key: &StreamKey, piece: &Piece) -> Result<(), Missing> {
+    /// The frames of a segment that an audience may get.
+    pub async fn part_for(
+        &self,
+        key: &StreamKey,
+        piece: &Piece,
+        audience: Audience,
+    ) -> Result<Part, Missing> {
         let reports = self.reports(key, None).await?;
-        match reports.grouping.marks.withholds(piece) {
-            true => Err(Missing::Gone),
-            false => Ok(()),
-        }
+        let part = reports.grouping.decisions.part_for(piece, audience);
+        part.ok_or(Missing::Gone)
     }
 
     /// Whether an operator's ticket is valid for this stream.

@@ -242,10 +242,10 @@ impl Downloads {
             all.any(|it| (it.piece.epoch, it.piece.first) == (piece.epoch, piece.first))
         };
         let is_there = first.into_iter().chain(file.reels.last()).all(exists);
-        let marks = &found.grouping.marks;
-        let is_withheld = |reel: &Reel| match download.grant.is_operator() {
-            true => marks.is_deleted(&reel.entry.piece),
-            false => marks.withholds(&reel.entry.piece),
+        let (decisions, audience) = (&found.grouping.decisions, download.grant.audience());
+        let is_withheld = |reel: &Reel| {
+            let part = decisions.part_for(&reel.entry.piece, audience);
+            part.and_then(|it| it.of_entry(reel.entry)) != Some(reel.entry)
         };
         let is_there = is_there && !file.reels.iter().any(is_withheld);
         Ok((exported.tags[index] == tag && is_there).then_some(exported))

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::future::pending;
 use std::io::Read as _;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use jobs::fallback_encoding::{self, Input};
 use jobs::limits::STALL;
 use jobs::memory::{Price, Size};
 use jobs::wire::{Failure, State};
-use model::{Backoff, MediaTime};
+use model::{Backoff, MediaTime, StreamKey};
 use node::task::{Boxed, boxed};
 use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{Mutex, watch};
@@ -23,11 +24,13 @@ use crate::ffmpeg::{self, Ffmpeg, Launch};
 use crate::job::{Context, Job};
 use crate::permits::BufferPermit;
 use edge_access::{Grant, Play};
-use edge_cluster::library::Found;
+use edge_cluster::library::{Audience, Entry, Found};
 use edge_observe::trace::Fault;
 
 /// Bytes of an image file.
 const IMAGE_BYTES_MAX: usize = 16 << 20;
+/// How often a job checks that viewers may still get the recording in its clip.
+const RECHECK_EVERY: Duration = Duration::from_secs(2);
 /// The pauses after a clip could not be made.
 const PAUSES: Backoff = Backoff {
     first: Duration::from_secs(2),
@@ -40,6 +43,8 @@ const PAUSES: Backoff = Backoff {
 pub struct Clips {
     images: Shelf,
     files: Shelf,
+    /// For private channels.
+    private_files: Shelf,
 }
 
 #[derive(Default)]
@@ -47,7 +52,17 @@ struct Shelf(Mutex<Vec<(Settings, Format, Weak<Prepared>)>>);
 
 pub(super) struct Prepared {
     pub(super) clip: Arc<Clip>,
+    /// The segments of a file or a recording that the clip is made of.
+    made_of: Vec<Entry>,
+    is_withdrawn: AtomicBool,
     _permit: BufferPermit,
+}
+
+impl Prepared {
+    /// Whether a broadcast in the clip was hidden, closed, trimmed or deleted.
+    pub(super) fn is_withdrawn(&self) -> bool {
+        self.is_withdrawn.load(Ordering::Relaxed)
+    }
 }
 
 /// The best clip that a job has so far.
@@ -78,6 +93,32 @@ pub(super) async fn keep_ready(
 }
 
 async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
+    loop {
+        boxed(prepare_at_last(job, format, ready)).await;
+        let Some(clip) = ready.borrow().clone().filter(|it| !it.made_of.is_empty()) else {
+            break;
+        };
+        while !clip.is_withdrawn() && boxed(is_still_open(job, &clip)).await {
+            sleep(RECHECK_EVERY).await;
+        }
+        clip.is_withdrawn.store(true, Ordering::Relaxed);
+        ready.send_replace(None);
+    }
+    pending().await
+}
+
+/// An origin that does not answer takes nothing off the air.
+async fn is_still_open(job: &Job, clip: &Prepared) -> bool {
+    let Ok(grant) = grant(&job.context, &job.rule.definition.slate.file, &job.stream) else {
+        return true;
+    };
+    job.context
+        .recordings
+        .withholds_none(&grant, &clip.made_of)
+        .await
+}
+
+async fn prepare_at_last(job: &Job, format: Format, ready: &Ready) {
     let mut failures = 0;
     while let Err(failure) = prepare(job, format, ready).await {
         match job.status().state == State::Running {
@@ -90,7 +131,6 @@ async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
     if job.status().state == State::Waiting {
         job.enter(State::Idle);
     }
-    pending().await
 }
 
 async fn prepare(job: &Job, format: Format, ready: &Ready) -> Result<(), Failure> {
@@ -124,8 +164,11 @@ async fn prepare(job: &Job, format: Format, ready: &Ready) -> Result<(), Failure
     } else if settings.file.is_empty() {
         neutral
     } else {
-        clips
-            .files
+        let shelf = match grant(&job.context, &settings.file, &job.stream)?.audience() {
+            Audience::Viewer => &clips.files,
+            Audience::Invited | Audience::Operator => &clips.private_files,
+        };
+        shelf
             .get(settings, format, boxed(of_file(job, format, neutral.err())))
             .await
     };
@@ -141,7 +184,7 @@ impl Shelf {
         make: Boxed<'_, Result<Prepared, Failure>>,
     ) -> Result<Arc<Prepared>, Failure> {
         let mut all = self.0.lock().await;
-        all.retain(|(.., clip)| clip.strong_count() > 0);
+        all.retain(|(.., clip)| clip.upgrade().is_some_and(|it| !it.is_withdrawn()));
         let mut same = all.iter().filter(|it| (&it.0, it.1) == (settings, format));
         if let Some(known) = same.find_map(|(.., clip)| clip.upgrade()) {
             return Ok(known);
@@ -163,7 +206,11 @@ async fn of_image(job: &Job, format: Format) -> Result<Prepared, Failure> {
 pub(super) async fn check(context: &Context, settings: &Settings) -> Result<(), Failure> {
     match settings.has_image() {
         true => read_image(context, settings).await.map(drop),
-        false => find_file(context, &settings.file).await.map(drop),
+        false => {
+            // The rule may be for any stream, so the check counts all broadcasts that the recording's own viewers get.
+            let own = super::named(&settings.file).ok_or_else(|| invalid_name(&settings.file))?;
+            find_file(context, &settings.file, &own).await.map(drop)
+        }
     }
 }
 
@@ -221,7 +268,13 @@ async fn of_file(
             job.report(Failure::new(&code, &why));
             Ok(file)
         }
-        None => encode(job, Input::Clip(&file.clip), Bytes::new(), format).await,
+        None => {
+            let encoded = encode(job, Input::Clip(&file.clip), Bytes::new(), format).await?;
+            Ok(Prepared {
+                made_of: file.made_of,
+                ..encoded
+            })
+        }
     }
 }
 
@@ -232,9 +285,23 @@ fn unusable_file(name: &str, why: &str) -> Failure {
     )
 }
 
+fn invalid_name(name: &str) -> Failure {
+    unusable_file(name, "its name is invalid")
+}
+
+/// The grant for a VOD file or a recording in the fallback of the stream `shown_on`.
+fn grant(context: &Context, name: &str, shown_on: &StreamKey) -> Result<Grant<Play>, Failure> {
+    let file = super::named(name).ok_or_else(|| invalid_name(name))?;
+    Ok(Grant::play_as_fallback(&context.gate, file, shown_on))
+}
+
 /// The segments of a VOD file or a recording, and the grant that opens them.
-async fn find_file(context: &Context, name: &str) -> Result<(Grant<Play>, Found), Failure> {
-    let grant = super::grant(name).ok_or_else(|| unusable_file(name, "its name is invalid"))?;
+async fn find_file(
+    context: &Context,
+    name: &str,
+    shown_on: &StreamKey,
+) -> Result<(Grant<Play>, Found), Failure> {
+    let grant = grant(context, name, shown_on)?;
     let found = context.recordings.find(&grant).await;
     if found.timeline.entries().is_empty() {
         let why = found.why_nothing(context.streams.is_cut_off());
@@ -246,9 +313,10 @@ async fn find_file(context: &Context, name: &str) -> Result<(Grant<Play>, Found)
 async fn load(job: &Job) -> Result<Prepared, Failure> {
     let (name, recordings) = (&job.rule.definition.slate.file, &job.context.recordings);
     let unusable = |why: &str| unusable_file(name, why);
-    let (grant, found) = find_file(&job.context, name).await?;
-    let mut growing = Growing::new(job);
+    let (grant, found) = find_file(&job.context, name, &job.stream).await?;
+    let (mut growing, mut made_of) = (Growing::new(job), Vec::new());
     for entry in found.timeline.entries() {
+        made_of.push(*entry);
         let loaded = recordings.load(&grant, &entry.piece).await;
         let loaded = loaded.map_err(|why| unusable(&Fault::from(why).text))?;
         let mut frames = loaded
@@ -267,9 +335,10 @@ async fn load(job: &Job) -> Result<Prepared, Failure> {
             break;
         }
     }
-    growing
+    let whole = growing
         .finish()
-        .ok_or_else(|| unusable("it has no key frame"))
+        .ok_or_else(|| unusable("it has no key frame"))?;
+    Ok(Prepared { made_of, ..whole })
 }
 
 /// Uses H.264 and AAC if FFmpeg cannot write the encoder's codecs. `image` is the file of an image.
@@ -366,6 +435,8 @@ impl Growing {
     fn finish(self) -> Option<Prepared> {
         Some(Prepared {
             clip: Arc::new(self.collector.finish()?),
+            made_of: Vec::new(),
+            is_withdrawn: AtomicBool::new(false),
             _permit: self.permit,
         })
     }

@@ -62,9 +62,9 @@ impl Recordings {
             return Err(Status::not_found("there is no such recording"));
         }
         // A copy would show hidden sessions, and a rename without them would lose them.
-        if self.for_viewers(&from, timeline.clone()).entries().len() < timeline.entries().len() {
+        if self.for_viewers(&from, timeline.clone()).entries() != timeline.entries() {
             return Err(Status::failed_precondition(
-                "the recording has hidden sessions",
+                "the recording has hidden, private or trimmed sessions",
             ));
         }
         let mut importer =

@@ -17,7 +17,7 @@ impl Running {
         with_recording: bool,
     ) -> Result<(), Error> {
         if row.settings.private {
-            self.check_nothing_opens(name, with_recording).await?;
+            self.check_nothing_opens(name, &row, with_recording).await?;
         }
         if !with_recording {
             self.check_nothing_expires(name, &row).await?;
@@ -55,6 +55,7 @@ impl Running {
     async fn check_nothing_opens(
         &self,
         name: &ChannelName,
+        row: &Channel,
         with_recording: bool,
     ) -> Result<(), Error> {
         let (stream, path) = (name.stream(), name.path());
@@ -69,7 +70,7 @@ impl Running {
                  delete the recording with the channel, or make the channel public first"
             )));
         }
-        for rendition in self.jobs.published_renditions(name).await {
+        for rendition in Vec::from_iter(settings::rendition::streams(name, row)) {
             if self.is_published(&rendition).await? || self.has_recording(&rendition).await? {
                 return Err(Error::Refused(format!(
                     "{name} is private, and everybody could play its rendition {} afterwards: \

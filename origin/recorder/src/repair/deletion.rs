@@ -80,6 +80,7 @@ impl Repair {
                 row.catalog.adopt(pieces(), false);
                 row.catalog.delete(row.live, open, node::clock::now_ms());
             }
+            settings::broadcast::note_erased(draft, key, row.live, node::clock::now_ms());
             more(draft).map_err(origin_raft::settings::refused)
         };
         catalog::transact(&setup.raft, key, delete).await?;
@@ -99,8 +100,21 @@ impl Repair {
         piece: &Piece,
         step: ImportStep,
     ) -> Result<(), Status> {
+        let note = async |has_replaced| {
+            let raft = &self.0.setup.raft;
+            let note = |draft: &mut Draft<'_>| {
+                settings::broadcast::note_import(draft, key, has_replaced);
+                Ok(())
+            };
+            match raft.is_migrated() && step != ImportStep::Next {
+                true => raft.transact(note).await,
+                false => Ok(()),
+            }
+        };
+        note(false).await?;
         self.change_import(key, |row| row.catalog.import(piece, step, row.live))
-            .await
+            .await?;
+        note(step != ImportStep::Unmarked).await
     }
 
     /// The last segment of an import is stored.

@@ -103,10 +103,11 @@ impl Repair {
             }
             Step::Announce(before_ms) => self.change(|it| it.set_evicted_before(before_ms)),
             Step::Survey(key) => {
-                return self
-                    .with_folder(move |it| it.survey(&key))
-                    .await
-                    .map(Answer::Survey);
+                let (decisions, _) =
+                    settings::broadcast::decisions(&self.0.setup.raft.tables(), &key);
+                let mut held = self.with_folder(move |it| it.survey(&key)).await?;
+                held.retain(|it| !decisions.is_orphan(&it.piece));
+                return Ok(Answer::Survey(held));
             }
             Step::Remove(key, pieces) => {
                 *removed += self.with_folder(move |it| it.remove(&key, &pieces)).await?;

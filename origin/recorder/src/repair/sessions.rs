@@ -5,6 +5,7 @@ use std::time::Duration;
 use api::Error;
 use api::recordings::incomplete;
 use model::{LogIndex, StreamKey};
+use node::clock::now_ms;
 use recording::repair::pass::Before;
 use recording::sessions::{Grouping, Inventory, Marks, NoSession, Selector};
 use recording::{Piece, Timeline};
@@ -25,7 +26,7 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Repair {
     /// Deletes a session in the log, and then in the stores that answer. `is_recorded` says whether the stream is being
-    /// recorded. Returns how many segments the session had, and the version of the marks.
+    /// recorded. Returns how many segments the session had, and the version of the decisions.
     pub async fn delete_session(
         &self,
         sessions: &Sessions,
@@ -55,7 +56,7 @@ impl Repair {
         self.claim_uploaded(key, &row.catalog, &gathered).await?;
         let timeline = Timeline::of(&row.catalog, pieces.iter().copied());
         let grouping = Grouping {
-            marks: row.catalog.marks.clone(),
+            decisions: row.catalog.decisions.clone(),
             gap_ms: sessions.gap_ms,
         };
         let session = match grouping.select(&timeline, selector) {
@@ -64,27 +65,38 @@ impl Repair {
             }
             session => session?,
         };
-        if is_recorded && session.is_last {
+        let newest = settings::broadcast::newest(&raft.tables(), key);
+        let is_newest = session
+            .broadcast
+            .zip(newest)
+            .is_none_or(|(it, newest)| it.id == newest.id);
+        if is_recorded && session.is_last && is_newest {
             let why = "the session is still being recorded: end it first";
             return Err(Error::Refused(why.to_owned()));
         }
-        let change = session.delete(&timeline, &row.catalog.recording, is_all);
+        let (name, is_listed) = (key.to_string(), is_all || !is_short(&before, &timeline));
+        let (listed, is_migrated) = (&row.catalog.recording, raft.is_migrated());
+        let broadcast = session.to_row(&grouping.decisions, &timeline, listed);
         let stored = is_all.then_some(Inventory {
             pieces: &pieces,
             newest: before.catalog.last,
         });
-        let (name, is_listed) = (key.to_string(), is_all || !is_short(&before, &timeline));
         let delete = &mut |row: &mut Row, draft: &mut Draft<'_>| {
-            let mut marks: Marks = draft.get(&name).unwrap_or_default();
-            let applied = marks.apply(&change, stored);
-            applied.map_err(|full| Status::resource_exhausted(full.to_string()))?;
-            draft.put(&name, Some(&marks));
-            row.catalog.marks = marks.into();
+            if is_migrated {
+                settings::broadcast::change(draft, key, &broadcast, |it| it.delete(now_ms()));
+            } else {
+                // Last needed for release 0.4.0.
+                let mut marks: Marks = draft.get(&name).unwrap_or_default();
+                let applied = marks.apply(&session.delete(&timeline, listed, is_all), stored);
+                applied.map_err(|full| Status::resource_exhausted(full.to_string()))?;
+                draft.put(&name, Some(&marks));
+            }
+            row.catalog.decisions = settings::broadcast::decisions(draft.peek(), key).0.into();
             row.catalog.note_deleted(pieces.iter().copied(), is_listed);
             Ok(())
         };
         catalog::transact(raft, key, delete).await?;
-        let version = raft.tables().get::<Marks>(&name).version;
+        let (_, version) = settings::broadcast::decisions(&raft.tables(), key);
         let segments = session.timeline().entries().len();
         info!(stream = %key, session = session.id().0, segments, "session deleted");
         // The row may lack segments that were stored since the stores were listed.

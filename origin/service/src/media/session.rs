@@ -230,10 +230,9 @@ impl Session {
                 self.grant(id, stream.clone(), (grant, completes), &phase);
                 let (epoch, by) = (frame_epoch, self.on_link(id));
                 let publish = (stream.key(), epoch, Epoch(publish.began));
-                match is_fallback {
-                    true => self.recorder.leave_out(&self.hub, stream.key(), epoch),
-                    false => self.recorder.begin_publish(&self.hub, publish, by, record),
-                }
+                self.recorder
+                    .begin_publish(&self.hub, publish, by, record, is_fallback);
+                self.show_broadcast(&mut phase, stream.key());
             }
             Err(Refusal { reason, text }) => {
                 span.in_scope(|| tracing::info!(reason = reason.as_str_name(), "refused"));
@@ -243,6 +242,16 @@ impl Session {
             }
         }
         Ok(())
+    }
+
+    /// Lets one search find the traces of all publishes and subscriptions of a broadcast.
+    fn show_broadcast(&self, phase: &mut Phase, key: &StreamKey) {
+        if phase.is_wanted()
+            && let Some((_, epoch)) = self.hub.publication(key)
+            && let Some(broadcast) = self.recorder.broadcasts().current(key, epoch)
+        {
+            phase.count("selvage.broadcast", broadcast.id.0);
+        }
     }
 
     /// Whether another publication is allowed. At the limit it first removes superseded ones.
@@ -297,6 +306,8 @@ impl Session {
                 (false, true) => PublishEnd::Lost,
                 (false, false) => PublishEnd::Unpublished,
             };
+            let key = publication.stream.key();
+            self.recorder.broadcasts().note_end(key, by, how);
             let held = self.hub.unpublish(&publication.stream, by, how);
             publication.ended(if held || how == PublishEnd::Moved {
                 how
@@ -464,6 +475,7 @@ impl Session {
         {
             Ok(stream) => {
                 tracing::debug!(stream = %key, "subscribed");
+                self.show_broadcast(&mut phase, &key);
                 stream.lock().note_cut(&subscribe.last_cut);
                 self.subscriptions.insert(id, Subscription { stream });
             }

@@ -207,7 +207,7 @@ impl Service {
                 let (summary, key) = (row.summary()?, stream_named(name)?);
                 let is_stopped = || {
                     settings::record::of(&tables, &key).is_some_and(|it| !it.is_on)
-                        || recorder.sessions().is_stopped(&key, summary.epoch)
+                        || recorder.is_stopped(&key, summary.epoch)
                 };
                 Some(RecordingSummary {
                     stream: key.path(),

@@ -5,10 +5,11 @@ use std::time::Duration;
 
 use model::StreamKey;
 
-use super::grant::{Basis, Terms};
+use super::grant::{Basis, Grant, REVIEW_AFTER, Terms};
+use super::request::Asked;
 use super::rules::uptime_at;
-use super::{Caller, Cause, Gate, Knowledge, Now, Refusal, Sharing};
-use crate::channel::{ChannelName, Suffixes, Visibility, owner};
+use super::{Caller, Cause, Gate, Knowledge, Now, Play, Refusal, Sharing};
+use crate::channel::{ChannelName, Owner, Suffixes, Visibility, owner, with_suffixes};
 use crate::{AtOnce, Refused, TokenFault, Verb};
 
 /// What a gate knows about the channel of a stream.
@@ -74,7 +75,29 @@ impl Gate {
             self.deleted
                 .insert(name, now.uptime + CLOSED_AFTER_DELETION);
         }
+        if visibility.is_none() {
+            self.stored_suffixes.retain(|name, _| {
+                self.channels.contains_key(name) || self.deleted.contains_key(name)
+            });
+        }
         before != visibility
+    }
+
+    /// Sets the suffixes of a channel's published renditions. Returns whether grants must be reviewed.
+    pub fn set_suffixes(&mut self, name: ChannelName, suffixes: Vec<String>) -> bool {
+        if suffixes.is_empty() {
+            return self.stored_suffixes.remove(&name).is_some();
+        }
+        self.stored_suffixes.insert(name, suffixes.clone()) != Some(suffixes)
+    }
+
+    /// The grant for a recording that the fallback of the stream `shown_on` repeats. Only a private channel shows private broadcasts.
+    #[must_use]
+    pub fn play_as_fallback(&self, recording: StreamKey, shown_on: &StreamKey) -> Grant<Play> {
+        let visibility = ChannelName::of(shown_on).and_then(|it| self.channels.get(&it).copied());
+        let mut grant = Grant::play_as_server(recording);
+        grant.granted.terms.is_invited = visibility == Some(Visibility::Private);
+        grant
     }
 
     /// Sets whether tokens open a channel while it is private. Returns whether grants must be reviewed.
@@ -126,6 +149,40 @@ impl Gate {
         })
     }
 
+    /// Whether a link or a token can open more of a stream's recording than a viewer without one gets.
+    #[must_use]
+    pub fn may_invite(&self, stream: &StreamKey) -> bool {
+        let visibility = |name: &str| self.channels.get(name).copied();
+        self.owner(stream, Some(self.known_suffixes()), visibility)
+            .is_some()
+    }
+
+    /// A link also opens the private broadcasts of a channel that is public now. The access rules have decided about the play itself.
+    pub(super) fn invite(&self, asked: &Asked, terms: &mut Terms, now: Now) {
+        let caller = &asked.caller;
+        let has_secret = !caller.keys.is_empty() || !caller.verified.is_empty();
+        let played = terms.stream.as_ref();
+        let played = played.filter(|_| has_secret && asked.wanted.is_play());
+        let invitation = played.and_then(|stream| {
+            let visibility = |name: &str| self.channels.get(name).copied();
+            let channel = self
+                .owner(stream, Some(self.known_suffixes()), visibility)?
+                .name;
+            let by_link = self.by_link(caller, stream, &channel, now).ok();
+            by_link.or_else(|| self.by_token(caller, stream, &channel, now)?.ok())
+        });
+        // The grant of a webhook has no end but that of its invitation.
+        if terms.basis == Basis::Webhook {
+            terms.until = None;
+        }
+        terms.is_invited = invitation.is_some();
+        if let Some(invitation) = invitation {
+            terms.sharing = terms.sharing.max(invitation.sharing);
+            let ends = invitation.until.map(|it| it.max(now.uptime + REVIEW_AFTER));
+            terms.until = terms.until.into_iter().chain(ends).min();
+        }
+    }
+
     /// Whether the edge may still have media of a private channel that had this stream.
     fn was_deleted(&self, stream: &StreamKey, now: Now) -> bool {
         let closed = |name: &str| {
@@ -133,7 +190,9 @@ impl Gate {
             (now.uptime < *until).then_some(Visibility::Private)
         };
         !self.deleted.is_empty()
-            && owner(&stream.path(), Some(self.known_suffixes()), closed).is_some()
+            && self
+                .owner(stream, Some(self.known_suffixes()), closed)
+                .is_some()
     }
 
     /// Whether a stream is, or may be, private.
@@ -210,14 +269,13 @@ impl Gate {
     /// An origin without a majority may have missed that a channel became private. Such an origin is trusted only about
     /// streams for which it has no channel, so that those play without a majority.
     fn privacy(&self, stream: &StreamKey) -> Privacy {
-        let path = stream.path();
         let found = match self.knowledge {
-            Knowledge::None => owner(&path, Some(self.known_suffixes()), |_| {
+            Knowledge::None => owner(&stream.path(), Some(self.known_suffixes()), |_| {
                 Some(Visibility::Private)
             }),
             Knowledge::Unconfirmed | Knowledge::Confirmed => {
                 let visibility = |name: &str| self.channels.get(name).copied();
-                owner(&path, self.suffixes.as_deref(), visibility)
+                self.owner(stream, self.suffixes.as_deref(), visibility)
             }
         };
         let Some(found) = found else {
@@ -231,6 +289,26 @@ impl Gate {
             (Visibility::Private, false, Knowledge::Confirmed) => Privacy::Private(found.name),
             _ => Privacy::Unknown,
         }
+    }
+
+    /// As [`owner`], and also by the stored suffixes. Those are no guess, so their channel counts as the stream's own.
+    fn owner(
+        &self,
+        stream: &StreamKey,
+        suffixes: Option<&[Suffixes]>,
+        visibility: impl Fn(&str) -> Option<Visibility>,
+    ) -> Option<Owner> {
+        let path = stream.path();
+        let stored = with_suffixes(&path).filter_map(|(name, suffix)| {
+            let (name, stored) = self.stored_suffixes.get_key_value(name)?;
+            let is_stored = stored.iter().any(|it| it == suffix);
+            is_stored.then(|| owner(&name.path(), Some(&[]), &visibility))?
+        });
+        let all = owner(&path, Some(&[]), &visibility)
+            .into_iter()
+            .chain(stored);
+        let all = all.chain(owner(&path, suffixes, &visibility));
+        all.min_by_key(|it| it.visibility == Visibility::Public)
     }
 
     fn known_suffixes(&self) -> &[Suffixes] {

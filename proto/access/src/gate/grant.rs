@@ -37,6 +37,8 @@ pub(super) struct Terms {
     pub(super) at_once: Option<AtOnce>,
     pub(super) bitrate: Option<u64>,
     pub(super) sharing: Sharing,
+    /// The viewer has a link of the stream's channel, or a token that the channel admits.
+    pub(super) is_invited: bool,
     /// The user that has logged in with this request.
     pub(super) user: Option<(String, Key)>,
     /// The folders of shared objects; `None` if no rule limits them.
@@ -71,7 +73,7 @@ pub enum Sharing {
 }
 
 /// The least time between two reviews of a token's end, in case the system's clock is set back.
-const REVIEW_AFTER: Duration = Duration::from_millis(100);
+pub(super) const REVIEW_AFTER: Duration = Duration::from_millis(100);
 
 impl Terms {
     pub(super) fn of_webhook(stream: StreamKey) -> Self {
@@ -251,6 +253,12 @@ impl Grant<Play> {
     pub fn is_unconditional(&self) -> bool {
         let terms = &self.granted.terms;
         terms.basis == Basis::Open && terms.sharing == Sharing::Public
+    }
+
+    /// Whether the viewer may get the channel's private broadcasts.
+    #[must_use]
+    pub fn is_invited(&self) -> bool {
+        self.granted.terms.is_invited
     }
 
     /// Who else may have a response.

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 use std::ops::Not;
 
+use recording::broadcast::Visibility;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
@@ -180,6 +181,35 @@ pub struct SessionChange {
     pub title: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hidden: Option<bool>,
+}
+
+/// A field that is absent stays as it is.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("minProperties" = 1)))]
+pub struct BroadcastChange {
+    /// One line of at most 200 characters. Null or an empty text removes the title.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "line"
+    )]
+    #[cfg_attr(test, schemars(extend("nullable" = true)))]
+    pub title: Option<String>,
+    /// Who may get the recording: everybody, viewers with a link of the channel, or only operators.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub visibility: Option<Choice<Visibility>>,
+}
+
+/// Milliseconds since the beginning of the untrimmed recording. Without both, viewers get all of it again.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TrimChange {
+    /// The recording begins at the first key frame from this time on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub from_ms: Option<Number<0, { u64::MAX }>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub to_ms: Option<Number<1, { u64::MAX }>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

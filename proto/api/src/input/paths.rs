@@ -118,7 +118,7 @@ impl std::str::FromStr for BroadcastId {
 
 impl InPath for BroadcastId {
     fn read(text: &str) -> Result<Self, Error> {
-        let why = "expected latest, or an ID as /audience lists it";
+        let why = "expected latest, or an ID as /broadcasts or /audience lists it";
         text.parse().map_err(|_| Error::Invalid(why.to_owned()))
     }
 

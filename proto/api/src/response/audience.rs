@@ -22,6 +22,8 @@ pub struct Broadcasts {
 pub struct Broadcast {
     /// Unique among the broadcasts of the stream.
     pub id: u64,
+    /// Its ID in `/broadcasts`, which names it here, too. Null for a stream that has no channel and is not recorded.
+    pub broadcast: Option<u64>,
     pub stream: String,
     pub began: u64,
     pub ended: Option<u64>,

@@ -69,6 +69,8 @@ pub struct Session {
     pub title: Option<String>,
     /// Viewers get nothing of it.
     pub hidden: bool,
+    /// Viewers need a link of the channel.
+    pub private: bool,
     /// Seconds since 1970.
     pub began: u64,
     pub seconds: u64,

@@ -18,11 +18,14 @@ use model::url;
 use super::{
     BODY_MAX, Entry, FILES_MAX, Method, Route, SEGMENT_MAX, first, parameters, routes, write_call,
 };
+use crate::broadcasts::BroadcastRequest;
 use crate::call::json_of;
 use crate::channels::{ChannelRequest, poster};
 use crate::input::fields::{read_body, read_query, write_body, write_query};
 use crate::input::*;
-use crate::request::{audience, backup, channels, keys, optional_stream, recordings, rules};
+use crate::request::{
+    audience, backup, broadcasts, channels, keys, optional_stream, recordings, rules,
+};
 use crate::response::{self, Done};
 use crate::sessions::SessionRequest;
 use crate::{ApiCall, Error, Import, Request, request};
@@ -275,6 +278,50 @@ routes! {
     DELETE "/recordings/{*stream}" DeleteRecording { path(stream: StreamPath) } -> response::Deleted
         => |it| Ok(Request::DeleteRecording(it.stream.key()?));
 
+    /// The broadcasts of a channel or a recorded stream, the newest first
+    GET "/broadcasts" ListStoredBroadcasts { query((StreamQuery, PageQuery)) } -> response::StoredBroadcasts
+        => |it| Ok(Request::Broadcast(it.query.0.key()?, BroadcastRequest::List(it.query.1.into())));
+
+    /// One broadcast
+    GET "/broadcasts/{id}" GetStoredBroadcast { path(id: BroadcastId) query((StreamQuery, SessionQuery)) } -> response::StoredBroadcast
+        => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::Get);
+
+    /// Name a broadcast, or set who may get its recording
+    ///
+    /// 409 for `private` while the broadcast is on air in public: make the channel private instead.
+    POST "/broadcasts/{id}" ChangeBroadcast {
+        path(id: BroadcastId)
+        query((StreamQuery, SessionQuery))
+        body(BroadcastChange)
+    } -> response::StoredBroadcast
+        => |it| broadcasts::change(it.id, &it.query, it.body);
+
+    /// Set the part of a broadcast's recording that viewers get
+    ///
+    /// No media is removed. 409 for `to_ms` while the broadcast is on air.
+    POST "/broadcasts/{id}/trim" TrimBroadcast {
+        path(id: BroadcastId)
+        query((StreamQuery, SessionQuery))
+        body(TrimChange)
+    } -> response::StoredBroadcast
+        => |it| broadcasts::trim(it.id, &it.query, &it.body);
+
+    /// End a broadcast
+    ///
+    /// Disconnects its encoder or fallback. The next publish is another broadcast, however soon it begins.
+    POST "/broadcasts/{id}/end" EndBroadcast {
+        path(id: BroadcastId)
+        query((StreamQuery, SessionQuery))
+        body(NoFields)
+    } -> response::StoredBroadcast
+        => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::End);
+
+    /// Delete a broadcast with its recording
+    ///
+    /// 409 while it is on air.
+    DELETE "/broadcasts/{id}" DeleteBroadcast { path(id: BroadcastId) query((StreamQuery, SessionQuery)) } -> response::Deleted
+        => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::Delete);
+
     /// A session with its segments, for an export
     ///
     /// Needs the admin token.
@@ -299,7 +346,7 @@ routes! {
 
     /// End the session that is being recorded
     ///
-    /// The stream stays live, and later publishes are recorded as before. 409 if the stream is not being recorded.
+    /// The stream stays live, and the rest of its broadcast is not recorded. 409 if the stream is not being recorded.
     POST "/sessions/stop" StopSession { query(StreamQuery) body(NoFields) } -> response::StoppedSession
         => |it| Ok(Request::Session(it.query.key()?, SessionRequest::Stop));
 

@@ -15,6 +15,25 @@ const KEPT: Duration = Duration::from_secs(30);
 pub(super) type Memos = BTreeMap<String, (Memo, Instant)>;
 
 impl Scheduler {
+    /// A stream has been without its encoder since a wall time before a restart, which has lost the stream's memo.
+    /// Returns false until the stream has a rule for a fallback, and the claim from before the restart has ended with its job:
+    /// a job gets a memo only when it starts.
+    pub fn recall_outage(&mut self, stream: &str, since_ms: u64, now: Instant) -> bool {
+        let has_job =
+            (self.reported().into_keys()).any(|id| id.stream == stream && self.is_fallback(id));
+        let is_ready = self.catalog.fallback_of(stream).is_some()
+            && !has_job
+            && !self.publishers.contains_key(stream);
+        if is_ready {
+            let memo = Memo {
+                covering_since_ms: Some(since_ms),
+                ..Memo::default()
+            };
+            self.memos.entry(stream.to_owned()).or_insert((memo, now));
+        }
+        is_ready
+    }
+
     pub(super) fn keep_memos(&mut self, now: Instant) {
         let mut memos = std::mem::take(&mut self.memos);
         memos.retain(|stream, (_, at)| {

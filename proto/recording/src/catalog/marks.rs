@@ -1,6 +1,6 @@
 //! What the row of a recording has to do with the [marks](Marks) of its sessions.
 
-use super::{Catalog, Recording, Session};
+use super::{Catalog, Rank, Recording, Session};
 use crate::limits::SESSIONS_MAX;
 use crate::marks::{Marks, Publish, Span};
 use crate::piece::Piece;
@@ -24,6 +24,14 @@ impl Recording {
         let folded = usize::from(self.sessions.len() >= SESSIONS_MAX);
         self.sessions.iter().skip(folded).map(Session::publish)
     }
+
+    /// The last of [`Self::publishes`] that this log has granted, the newest first.
+    pub(crate) fn own_publishes(&self) -> impl Iterator<Item = Publish> {
+        let folded = usize::from(self.sessions.len() >= SESSIONS_MAX);
+        let newest = self.sessions.iter().skip(folded).rev();
+        let own = newest.take_while(|it| it.rank == Rank::of(it.epoch));
+        own.map(Session::publish)
+    }
 }
 
 impl Marks {
@@ -34,16 +42,12 @@ impl Marks {
 }
 
 impl Catalog {
-    /// The marks have a further deleted session: takes it out of the summary. The arguments are as for [`Self::adopt`].
+    /// The decisions have a further deleted session: takes it out of the summary. The arguments are as for [`Self::adopt`].
     pub fn note_deleted(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
         if is_all {
             self.adopt(pieces, true);
         }
-        let is_deleted = |it: &Session| {
-            let span = it.publish().span;
-            let until_ms = span.from_ms;
-            self.marks.has_deleted(&Span { until_ms, ..span })
-        };
+        let is_deleted = |it: &Session| self.decisions.has_deleted(it.epoch, it.began_ms);
         self.recording.sessions.retain(|it| !is_deleted(it));
         self.recording.has_garbage = true;
         self.recording.revision += 1;

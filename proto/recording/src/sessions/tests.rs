@@ -3,7 +3,7 @@ use model::{MediaTime, RecordMode};
 use proptest::prelude::*;
 
 use super::*;
-use crate::{Catalog, LogStart, Piece};
+use crate::{Catalog, LogStart};
 
 const NOW: u64 = 1_798_350_920_000;
 const GAP_MS: u64 = 300_000;
@@ -21,6 +21,11 @@ fn publish(epoch: u64, began: u64) -> [Piece; 2] {
         bytes: 1_000,
         mode: RecordMode::Append,
     })
+}
+
+fn withholds(marks: &Marks, piece: &Piece) -> bool {
+    let decisions = Decisions::from(marks.clone());
+    decisions.part_for(piece, Audience::Invited).is_none()
 }
 
 /// The stores and the log of one stream.
@@ -52,12 +57,14 @@ impl World {
             self.catalog.note_stored(&piece);
             self.pieces.push(piece);
         }
-        Arc::make_mut(&mut self.catalog.marks).follow(&self.catalog.recording, GAP_MS);
+        Arc::make_mut(&mut self.catalog.decisions)
+            .marks
+            .follow(&self.catalog.recording, GAP_MS);
     }
 
     fn view(&self) -> (Grouping, Arc<Timeline>) {
         let grouping = Grouping {
-            marks: self.catalog.marks.clone(),
+            decisions: self.catalog.decisions.clone(),
             gap_ms: GAP_MS,
         };
         let timeline = Timeline::of(&self.catalog, self.pieces.clone());
@@ -67,9 +74,9 @@ impl World {
     /// The epochs of each session that viewers get.
     fn shown(&self) -> Vec<Vec<u64>> {
         let (grouping, timeline) = self.view();
-        let (timeline, _) = grouping.for_viewers(&timeline);
+        let (timeline, _) = grouping.for_audience(&timeline, Audience::Viewer);
         let sessions = grouping.sessions(&timeline);
-        let ids = |it: &Session<'_>| it.ids().map(|id| id.0).collect();
+        let ids = |it: &Session<'_>| it.ids().iter().map(|id| id.0).collect();
         sessions.iter().map(ids).collect()
     }
 
@@ -78,7 +85,7 @@ impl World {
         let session = grouping.newest(&timeline, Epoch(id)).unwrap();
         let title = title.map(|it| it.parse().unwrap());
         let change = session.relabel(&timeline, title.as_ref(), is_hidden, false);
-        let marks = Arc::make_mut(&mut self.catalog.marks);
+        let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
         marks.apply(&change, None).unwrap();
     }
 
@@ -86,7 +93,7 @@ impl World {
         let ((grouping, timeline), id) = (self.view(), Epoch(id));
         let session = grouping.select(&timeline, Selector { id, began }).unwrap();
         let change = session.delete(&timeline, &self.catalog.recording, true);
-        let marks = Arc::make_mut(&mut self.catalog.marks);
+        let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
         marks.apply(&change, None).unwrap();
         self.catalog.note_deleted(self.pieces.clone(), true);
     }
@@ -106,9 +113,12 @@ fn a_short_pause_continues_a_session_unless_an_operator_has_ended_it() {
         epoch: Epoch(7),
         command_ms: 3,
     };
-    Arc::make_mut(&mut world.catalog.marks).end(stop).unwrap();
+    Arc::make_mut(&mut world.catalog.decisions)
+        .marks
+        .end(stop)
+        .unwrap();
     assert_eq!(world.shown(), [&[5, 6][..], &[7], &[8]]);
-    assert_eq!(world.catalog.marks.stop(), Some(stop));
+    assert_eq!(world.catalog.decisions.marks.stop(), Some(stop));
 }
 
 #[test]
@@ -122,7 +132,11 @@ fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
     assert_eq!(world.shown(), [[4], [8]]);
     for piece in &world.pieces {
         let is_hidden = (5..=7).contains(&piece.epoch.0);
-        assert_eq!(world.catalog.marks.withholds(piece), is_hidden, "{piece}");
+        assert_eq!(
+            withholds(&world.catalog.decisions.marks, piece),
+            is_hidden,
+            "{piece}"
+        );
     }
 
     world.pieces.retain(|it| it.epoch >= Epoch(7));
@@ -140,8 +154,14 @@ fn hiding_reaches_a_publish_that_only_a_silent_origin_has() {
     world.label(5, Some("Easter"), None);
     let unseen = world.pieces.split_off(2);
     world.label(5, None, Some(true));
-    Arc::make_mut(&mut world.catalog.marks).follow(&world.catalog.recording, GAP_MS);
-    assert!(unseen.iter().all(|it| world.catalog.marks.withholds(it)));
+    Arc::make_mut(&mut world.catalog.decisions)
+        .marks
+        .follow(&world.catalog.recording, GAP_MS);
+    assert!(
+        unseen
+            .iter()
+            .all(|it| withholds(&world.catalog.decisions.marks, it))
+    );
 }
 
 #[test]
@@ -215,7 +235,7 @@ fn a_full_row_refuses_titles_before_hiding_and_makes_room_when_segments_are_gone
     let full = (titled..).find(|it| marks.apply(&hide(*it), None).is_err());
     let full = full.unwrap();
     assert!(full > titled + 600, "{full}");
-    assert!(!marks.withholds(&pieces[2 * full]));
+    assert!(!withholds(&marks, &pieces[2 * full]));
 
     let (epoch, command_ms) = (pieces[9_999].epoch, NOW);
     marks.end(Stop { epoch, command_ms }).unwrap();
@@ -225,7 +245,7 @@ fn a_full_row_refuses_titles_before_hiding_and_makes_room_when_segments_are_gone
     };
     assert_eq!(marks.apply(&hide(full), Some(stored(0))), Err(Full));
     marks.apply(&hide(full), Some(stored(10))).unwrap();
-    assert!((titled..=full).all(|it| marks.withholds(&pieces[2 * it])));
+    assert!((titled..=full).all(|it| withholds(&marks, &pieces[2 * it])));
     assert_eq!(Marks::decode(&marks.encode()), Some(marks));
 }
 
@@ -289,7 +309,7 @@ proptest! {
 
     #[test]
     fn any_row_title_or_time_is_safe(
-        row in proptest::collection::vec(0_u8..4, 0..40),
+        row in proptest::collection::vec(0_u8..4, 0..60),
         title in "(?s).{0,250}",
         time in "[0-9:.]{0,24}",
     ) {

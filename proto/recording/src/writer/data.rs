@@ -30,7 +30,7 @@ impl Piece {
     /// Whether the segment has audio or video. Otherwise it has only data messages, and HLS leaves it out.
     #[must_use]
     pub const fn has_media(&self) -> bool {
-        self.discontinuity != WITHOUT_MEDIA
+        self.discontinuity_count() != WITHOUT_MEDIA
     }
 }
 

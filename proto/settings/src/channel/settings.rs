@@ -57,6 +57,9 @@ pub struct Changes {
     /// Viewers need a link.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub private: Option<bool>,
+    /// Makes the channel's past private broadcasts public. Otherwise they need a link even if the channel is public.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub open_broadcasts: Option<bool>,
     /// A private channel also admits viewers with a token that allows to play its stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub admit_tokens: Option<bool>,
@@ -73,7 +76,7 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The settings with these changes. `record` is a [command](crate::record), and no plain setting.
+    /// The settings with these changes. `record` and `open_broadcasts` are commands, and no plain settings.
     #[must_use]
     pub fn apply(&self, old: Settings) -> Settings {
         let new = self.clone();

@@ -1,0 +1,203 @@
+//! Stored broadcasts: the rows of a stream together with the sessions of its recording.
+
+use model::{Epoch, StreamKey};
+use recording::broadcast::{Broadcast, Edit, Ending, Presence, Trim};
+use recording::sessions::{Grouping, NoSession, Selector, Session};
+use recording::{Recording, Timeline};
+
+use crate::response::{
+    BroadcastRecording, BroadcastState, BroadcastTrim, StoredBroadcast, StoredBroadcasts,
+};
+use crate::{Error, Page};
+
+/// How an operator names a broadcast; `None` is the latest one.
+pub type Which = Option<Selector>;
+
+/// A request about the broadcasts of a stream.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum BroadcastRequest {
+    /// The newest first.
+    List(Page),
+    /// One of them.
+    Get(Which),
+    /// Changes the title or the visibility.
+    Change(Which, Edit),
+    /// Sets the part that viewers get.
+    Trim {
+        /// The broadcast.
+        which: Which,
+        /// Milliseconds since the beginning of its recording.
+        from_ms: u64,
+        /// The same for the end.
+        to_ms: Option<u64>,
+    },
+    /// Closes the broadcast, and disconnects its publisher.
+    End(Which),
+    /// Deletes the broadcast with its recording.
+    Delete(Which),
+}
+
+/// What is known about the broadcasts of a stream.
+#[derive(Clone, Copy, Debug)]
+pub struct View<'a> {
+    /// The stream.
+    pub stream: &'a StreamKey,
+    /// Its whole recording.
+    pub timeline: &'a Timeline,
+    /// Has its rows.
+    pub grouping: &'a Grouping,
+    /// Its row in the catalog.
+    pub listed: &'a Recording,
+    /// The publish that holds its name.
+    pub live: Option<Epoch>,
+    /// The name of the Raft log.
+    pub log: u64,
+    /// The time of its newest `record` command.
+    pub command_ms: u64,
+    /// The wall time.
+    pub now_ms: u64,
+}
+
+/// A broadcast with its recording.
+#[derive(Clone, Debug)]
+pub struct Found<'a> {
+    /// The stored row, or the one that the session would get.
+    pub row: Broadcast,
+    /// `None` if nothing is recorded.
+    pub session: Option<Session<'a>>,
+}
+
+impl BroadcastRequest {
+    /// Whether the request changes nothing.
+    #[must_use]
+    pub const fn is_read(&self) -> bool {
+        matches!(self, Self::List(_) | Self::Get(_))
+    }
+}
+
+impl<'a> View<'a> {
+    /// A page of the broadcasts, the newest first.
+    #[must_use]
+    pub fn list(&self, page: &Page, silent: Vec<String>) -> StoredBroadcasts {
+        let name = |it: &Listed<'_>| format!("{:016x}{:016x}", !it.order().0, !it.order().1.0);
+        let all = self.all().into_iter().map(|it| (name(&it), it));
+        let (broadcasts, paging) = page.of(all, |_, it| self.show(&self.found(it.clone())));
+        StoredBroadcasts {
+            broadcasts,
+            silent,
+            paging,
+        }
+    }
+
+    /// The broadcast that an operator means.
+    ///
+    /// # Errors
+    /// There is none, or more than one.
+    pub fn find(&self, which: Which) -> Result<Found<'a>, Error> {
+        let mut all = self.all().into_iter();
+        let found = match which.map(|it| (it.id, self.grouping.select(self.timeline, it))) {
+            None => all.max_by_key(Listed::order),
+            Some((_, Ok(session))) => Some(Listed::Recorded(session)),
+            Some((id, Err(NoSession::Unknown))) => {
+                all.find(|it| it.row().is_some_and(|row| row.is_called(id)))
+            }
+            Some((_, Err(ambiguous))) => return Err(ambiguous.into()),
+        };
+        let unknown = || Error::NotFound(format!("{} has no such broadcast", self.stream.path()));
+        Ok(self.found(found.ok_or_else(unknown)?))
+    }
+
+    /// The row says what an origin has last stored, and the claim says whether that still holds.
+    #[must_use]
+    pub fn state(&self, row: &Broadcast) -> BroadcastState {
+        let is_live = self.live == Some(row.last_epoch()) && row.log == self.log;
+        match (row.ending(self.log, self.now_ms), row.presence) {
+            (None | Some(Ending::OffAir), Presence::OnAir) if is_live => BroadcastState::OnAir,
+            (Some(_), _) => BroadcastState::Ended,
+            (None, Presence::Covered) if self.live.is_some() => BroadcastState::Fallback,
+            (None, _) => BroadcastState::Waiting,
+        }
+    }
+
+    /// A broadcast in a response.
+    #[must_use]
+    pub fn show(&self, Found { row, session }: &Found<'_>) -> StoredBroadcast {
+        let state = self.state(row);
+        let ending = row.ending(self.log, self.now_ms);
+        let ending = ending.filter(|_| state == BroadcastState::Ended);
+        let visibility = session
+            .as_ref()
+            .map_or(row.visibility(), |it| it.visibility);
+        StoredBroadcast {
+            id: row.id.0,
+            stream: self.stream.path(),
+            title: crate::owned(&row.title),
+            visibility: visibility.into(),
+            state: state.into(),
+            began: row.began_ms / 1_000,
+            ended: ending.map(|_| row.aired_ms / 1_000),
+            why_ended: ending.map(Into::into),
+            recording: session
+                .as_ref()
+                .map(Session::timeline)
+                .map(|it| BroadcastRecording {
+                    seconds: it.duration_ms() / 1_000,
+                    bytes: it.bytes(),
+                }),
+            recording_stopped: row.is_stopped(self.command_ms),
+            trim: (row.trim != Trim::default()).then(|| BroadcastTrim {
+                from_ms: row.trim.start.map_or(0, |it| it.offset_ms),
+                to_ms: row.trim.end.map(|it| it.offset_ms),
+            }),
+        }
+    }
+
+    fn all(&self) -> Vec<Listed<'a>> {
+        let sessions = self.grouping.sessions(self.timeline);
+        let recorded = sessions.iter().filter_map(|it| it.broadcast);
+        let recorded = std::collections::BTreeSet::from_iter(recorded.map(|it| (it.id, it.tag)));
+        let rows = self.grouping.decisions.broadcasts().iter();
+        let rows = rows.filter(|it| !it.is_deleted && !recorded.contains(&(it.id, it.tag)));
+        let sessions = sessions.into_iter().map(Listed::Recorded);
+        sessions.chain(rows.map(Listed::Unrecorded)).collect()
+    }
+
+    fn found(&self, listed: Listed<'a>) -> Found<'a> {
+        match listed {
+            Listed::Recorded(session) => Found {
+                row: session.to_row(&self.grouping.decisions, self.timeline, self.listed),
+                session: Some(session),
+            },
+            Listed::Unrecorded(row) => Found {
+                row: row.clone(),
+                session: None,
+            },
+        }
+    }
+}
+
+#[derive(Clone)]
+enum Listed<'a> {
+    Recorded(Session<'a>),
+    Unrecorded(&'a Broadcast),
+}
+
+impl Listed<'_> {
+    const fn row(&self) -> Option<&Broadcast> {
+        match self {
+            Self::Recorded(session) => session.broadcast,
+            Self::Unrecorded(row) => Some(row),
+        }
+    }
+
+    /// The beginning, and the ID.
+    fn order(&self) -> (u64, Epoch) {
+        match self {
+            Self::Recorded(it) => (
+                it.broadcast.map_or(it.began_ms(), |row| row.began_ms),
+                it.id(),
+            ),
+            Self::Unrecorded(row) => (row.began_ms, row.id),
+        }
+    }
+}

@@ -1,0 +1,133 @@
+//! What the simulator's model does not reach: many reconnects, and origins that are behind the Raft log.
+
+use ledger::tables::Schema as _;
+use model::{LogIndex, MediaTime, RecordMode};
+
+use super::*;
+use crate::sessions::{Audience, Decisions, Marks, Unlabelled};
+
+const NOW: u64 = 1_798_350_920_000;
+
+const TERMS: Terms = Terms {
+    log: 7,
+    gap_ms: 300_000,
+    channel: Some(Visibility::Public),
+    command_ms: 0,
+};
+
+/// A publish that is lost at once. Its epoch is the number of seconds since [`NOW`].
+fn lost(epoch: u64) -> Observation {
+    Observation {
+        epoch: Epoch(epoch),
+        began: Epoch(epoch),
+        presence: Presence::Lost,
+        since_ms: NOW + epoch * 1_000,
+        at_ms: NOW + epoch * 1_000,
+        ..Observation::default()
+    }
+}
+
+/// The newest broadcast after an observation.
+fn after(row: Option<Broadcast>, seen: &Observation) -> Option<Broadcast> {
+    let changed = observe(row.as_ref().map(|it| (it, LogIndex(1))), seen, &TERMS);
+    changed.into_iter().next_back().or(row)
+}
+
+fn segment(epoch: u64, label: Label) -> Piece {
+    let piece = Piece {
+        wall_ms: NOW + epoch * 1_000,
+        epoch: Epoch(epoch),
+        first: 0,
+        next: 10,
+        time: MediaTime(0),
+        duration_ms: 1_000,
+        discontinuity: 3,
+        bytes: 1,
+        mode: RecordMode::Append,
+    };
+    piece.labelled(label).to_string().parse().unwrap()
+}
+
+fn gets(row: &Broadcast, piece: &Piece, audience: Audience) -> bool {
+    let row = Broadcast::decode(&row.encode()).unwrap();
+    let decisions = Decisions::new(Marks::default(), Unlabelled::default(), vec![row]);
+    decisions.part_for(piece, audience).is_some()
+}
+
+#[test]
+fn a_camera_with_fifty_thousand_reconnects_is_one_small_row_that_can_be_hidden_and_deleted() {
+    let mut row = (1..=50_000)
+        .fold(None, |row, it| after(row, &lost(it)))
+        .unwrap();
+    assert_eq!((row.id, row.last_epoch()), (Epoch(1), Epoch(50_000)));
+    assert!(row.encode().len() < 400);
+    let pieces = [1, 2, 25_000, 50_000].map(|it| segment(it, row.label()));
+    assert!(pieces.iter().all(|it| gets(&row, it, Audience::Viewer)));
+    row.edit(&Edit::to(Visibility::Hidden), TERMS.log, NOW);
+    assert!(
+        pieces
+            .iter()
+            .all(|it| !gets(&row, it, Audience::Invited) && gets(&row, it, Audience::Operator))
+    );
+    row.delete(NOW);
+    assert!(pieces.iter().all(|it| !gets(&row, it, Audience::Operator)));
+}
+
+#[test]
+fn a_repeated_observation_changes_nothing() {
+    let on_air = Observation {
+        presence: Presence::OnAir,
+        ..lost(5)
+    };
+    let fallback = Observation {
+        is_fallback: true,
+        presence: Presence::OnAir,
+        ..lost(6)
+    };
+    let mut row = None;
+    for seen in [on_air, lost(5), fallback] {
+        row = after(row, &seen);
+        let soon = Observation {
+            at_ms: seen.at_ms + 1_000,
+            ..seen
+        };
+        assert_eq!(
+            observe(row.as_ref().map(|it| (it, LogIndex(1))), &soon, &TERMS),
+            []
+        );
+    }
+}
+
+#[test]
+fn a_fallback_opens_no_broadcast_and_covers_one_for_twelve_hours() {
+    let fallback = |hours: u64| Observation {
+        is_fallback: true,
+        presence: Presence::OnAir,
+        at_ms: NOW + hours * 3_600_000,
+        ..lost(6)
+    };
+    assert_eq!(after(None, &fallback(0)), None);
+    for (hours, id) in [(11, 5), (13, 13 * 3_600)] {
+        let row = after(after(None, &lost(5)), &fallback(hours));
+        let returned = Observation {
+            began: Epoch(0),
+            ..lost(hours * 3_600)
+        };
+        assert_eq!(after(row, &returned).unwrap().id, Epoch(id), "{hours} h");
+    }
+}
+
+#[test]
+fn the_segment_of_an_origin_that_is_behind_is_hidden_until_a_broadcast_has_its_publish() {
+    let (row, piece) = (after(None, &lost(5)).unwrap(), segment(6, Label::UNKNOWN));
+    assert!(!gets(&row, &piece, Audience::Invited));
+    let mut row = after(Some(row), &lost(6)).unwrap();
+    assert!(gets(&row, &piece, Audience::Viewer));
+    // Another log may have granted the same epoch on another day.
+    let other = Piece {
+        wall_ms: NOW + 86_400_000,
+        ..piece
+    };
+    row.delete(NOW);
+    assert!(gets(&row, &other, Audience::Operator));
+}

@@ -1,0 +1,241 @@
+//! Who may get a segment, by its name and by what the Raft log has about its stream.
+//!
+//! | segment | visibility |
+//! |---|---|
+//! | of a [`Broadcast`] | that of the row; or that of the label, if the label is stricter and not older |
+//! | with a label, but without a row | public if the label says so, and hidden otherwise |
+//! | without label and row | by the [`Marks`] of release 0.4.0, and by [`Unlabelled`] |
+
+mod compat;
+
+use bytes::Bytes;
+use ledger::tables::Schema;
+use model::Epoch;
+use model::leb128::{put, take};
+
+use crate::broadcast::{Broadcast, Label, Part, Visibility};
+use crate::marks::{Marks, Span};
+use crate::piece::Piece;
+
+/// What operators have decided about the recording of one stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Decisions {
+    /// Apply to segments without a label.
+    pub marks: Marks,
+    pub(crate) unlabelled: Unlabelled,
+    /// In the order of their tags.
+    broadcasts: Vec<Broadcast>,
+    /// The indexes of the broadcasts that have segments without a label.
+    adopting: Vec<usize>,
+    has_deleted: bool,
+}
+
+/// The row with the visibility of a stream's segments that have neither a label nor a broadcast.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Unlabelled {
+    /// Of what releases up to 0.4.0 have recorded.
+    pub recorded: Visibility,
+    /// Of the import.
+    pub imported: Visibility,
+}
+
+/// For whom a recording is looked up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Audience {
+    /// Gets public broadcasts.
+    Viewer,
+    /// Has a link of the channel, and also gets private broadcasts.
+    Invited,
+    /// Gets everything, untrimmed.
+    Operator,
+}
+
+impl Audience {
+    pub(crate) fn may_get(self, visibility: Visibility) -> bool {
+        match self {
+            Self::Viewer => visibility == Visibility::Public,
+            Self::Invited => visibility != Visibility::Hidden,
+            Self::Operator => true,
+        }
+    }
+}
+
+impl Decisions {
+    /// Joins the rows of a stream.
+    #[must_use]
+    pub fn new(marks: Marks, unlabelled: Unlabelled, mut broadcasts: Vec<Broadcast>) -> Self {
+        broadcasts.sort_by_key(|it| it.tag);
+        let adopting = (0..broadcasts.len()).filter(|it| broadcasts[*it].unlabelled.is_some());
+        Self {
+            marks,
+            unlabelled,
+            adopting: adopting.collect(),
+            has_deleted: broadcasts.iter().any(|it| it.is_deleted),
+            broadcasts,
+        }
+    }
+
+    /// The stream's broadcasts in no particular order, including deleted ones.
+    #[must_use]
+    pub fn broadcasts(&self) -> &[Broadcast] {
+        &self.broadcasts
+    }
+
+    /// The frames of a segment that an audience may get; `None` if there are none.
+    #[must_use]
+    pub fn part_for(&self, piece: &Piece, audience: Audience) -> Option<Part> {
+        let owner = self.owner(piece);
+        let is_deleted = owner.is_some_and(|it| it.is_deleted) || self.is_marked_deleted(piece);
+        if is_deleted || !audience.may_get(self.visibility(piece, owner)) {
+            return None;
+        }
+        let trimmed = owner.filter(|_| audience != Audience::Operator);
+        trimmed.map_or(Some(Part::default()), |it| it.trim.part(piece))
+    }
+
+    /// Whether a segment was closed, and its broadcast is unknown. So is the time for which its channel kept recordings.
+    #[must_use]
+    pub fn is_orphan(&self, piece: &Piece) -> bool {
+        let is_closed = |label: Label| label.visibility != Visibility::Public;
+        piece.label().is_some_and(is_closed) && self.owner(piece).is_none()
+    }
+
+    /// The strictest visibility of anything that release 0.4.0 has recorded of the stream.
+    #[must_use]
+    pub fn strictest_unlabelled(&self) -> Visibility {
+        let adopted = self.adopting.iter().map(|it| &self.broadcasts[*it]);
+        match self.marks.withholds_any() || adopted.into_iter().any(Broadcast::withholds_any) {
+            true => Visibility::Hidden,
+            false => self.unlabelled.recorded,
+        }
+    }
+
+    /// Makes the recorded segments without a label and a broadcast at least this closed.
+    pub fn close_unlabelled(&mut self, least: Visibility) {
+        self.unlabelled.recorded = self.unlabelled.recorded.max(least);
+    }
+
+    pub(crate) fn is_deleted(&self, piece: &Piece) -> bool {
+        self.is_marked_deleted(piece)
+            || self.has_deleted && self.owner(piece).is_some_and(|it| it.is_deleted)
+    }
+
+    /// Whether all of a publish is deleted that began at this wall time.
+    pub(crate) fn has_deleted(&self, epoch: Epoch, wall_ms: u64) -> bool {
+        let rows = self.broadcasts.iter();
+        let rows = rows.filter(|it| it.has_epoch(epoch) && it.was_on_air(wall_ms));
+        let (from_ms, until_ms) = (wall_ms, wall_ms);
+        rows.map(|it| it.is_deleted).min() == Some(true)
+            || self.marks.has_deleted(&Span {
+                epoch,
+                from_ms,
+                until_ms,
+            })
+    }
+
+    /// The broadcast of a segment. If several fit, the segment is kept, and as closed as the strictest of them.
+    pub(crate) fn owner(&self, piece: &Piece) -> Option<&Broadcast> {
+        let (tagged, adopting) = match piece.label() {
+            None => (&[][..], &self.adopting[..]),
+            Some(Label::UNKNOWN) => (&self.broadcasts[..], &[][..]),
+            Some(Label { tag, .. }) => {
+                let from = self.broadcasts.partition_point(|it| it.tag < tag);
+                let until = self.broadcasts.partition_point(|it| it.tag <= tag);
+                (&self.broadcasts[from..until], &[][..])
+            }
+        };
+        let adopting = adopting.iter().map(|it| &self.broadcasts[*it]);
+        let rows = tagged.iter().chain(adopting);
+        rows.filter(|it| it.has_segment(piece))
+            .max_by_key(|it| (!it.is_deleted, it.visibility()))
+    }
+
+    /// `owner` is that of the segment.
+    pub(crate) fn visibility(&self, piece: &Piece, owner: Option<&Broadcast>) -> Visibility {
+        match (owner, piece.label()) {
+            (Some(row), Some(label))
+                if label.revision >= row.revision && label != Label::UNKNOWN =>
+            {
+                row.visibility().max(label.visibility)
+            }
+            (Some(row), _) => row.visibility(),
+            (None, Some(label)) if label.visibility == Visibility::Public => Visibility::Public,
+            (None, Some(_)) => Visibility::Hidden,
+            (None, None) if self.marks.is_hidden(&Span::of(piece)) => Visibility::Hidden,
+            (None, None) => self.unlabelled.of(piece),
+        }
+    }
+
+    fn is_marked_deleted(&self, piece: &Piece) -> bool {
+        piece.label().is_none() && self.marks.is_deleted(piece)
+    }
+
+    /// For a link between nodes: each row with its length.
+    #[must_use]
+    pub fn encode(&self) -> Bytes {
+        let mut out = Vec::new();
+        let broadcasts = self.broadcasts.iter().map(Schema::encode);
+        let first = [self.marks.encode(), self.unlabelled.encode()];
+        for row in first.into_iter().chain(broadcasts) {
+            put(&mut out, row.len() as u64);
+            out.extend_from_slice(&row);
+        }
+        out.into()
+    }
+
+    /// Reads [`Self::encode`].
+    #[must_use]
+    pub fn decode(mut bytes: &[u8]) -> Option<Self> {
+        fn row<R: Schema>(bytes: &mut &[u8]) -> Option<R> {
+            let len = usize::try_from(take(bytes)?).ok()?;
+            R::decode(bytes.split_off(..len)?)
+        }
+        let (marks, unlabelled) = (row(&mut bytes)?, row(&mut bytes)?);
+        let mut broadcasts = Vec::new();
+        while !bytes.is_empty() {
+            broadcasts.push(row(&mut bytes)?);
+        }
+        Some(Self::new(marks, unlabelled, broadcasts))
+    }
+}
+
+impl From<Marks> for Decisions {
+    fn from(marks: Marks) -> Self {
+        Self::new(marks, Unlabelled::default(), Vec::new())
+    }
+}
+
+impl Unlabelled {
+    /// The same visibility for all segments.
+    #[must_use]
+    pub const fn all(visibility: Visibility) -> Self {
+        Self {
+            recorded: visibility,
+            imported: visibility,
+        }
+    }
+
+    pub(crate) fn of(self, piece: &Piece) -> Visibility {
+        match piece.is_imported() {
+            true => self.imported,
+            false => self.recorded,
+        }
+    }
+}
+
+impl Schema for Unlabelled {
+    const TABLE: &'static str = "unlabelled-segments";
+
+    fn encode(&self) -> Bytes {
+        Bytes::copy_from_slice(&[self.recorded as u8, self.imported as u8])
+    }
+
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let [recorded, imported] = bytes.first_chunk()?.map(|it| match it {
+            0 => Visibility::Public,
+            1 => Visibility::Private,
+            _ => Visibility::Hidden,
+        });
+        Some(Self { recorded, imported })
+    }
+}

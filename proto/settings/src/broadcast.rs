@@ -1,0 +1,328 @@
+//! The rows of [broadcasts](recording::broadcast): where they are stored, and how publishes, channels and operators change them.
+//!
+//! Broadcasts are stored only after the [migration](crate::migration), because an origin of 0.4.0 would not follow them.
+
+use access::channel::ChannelName;
+use ledger::tables::{Draft, Tables};
+use model::{Epoch, LogIndex, StreamKey};
+use recording::broadcast::{
+    self, Broadcast, Edit, Ending, Label, Observation, Presence, Terms, Visibility,
+};
+use recording::sessions::{Audience, Decisions, Marks, Unlabelled};
+use recording::{Piece, Recording};
+
+use crate::channel::Channel;
+use crate::{record, rendition};
+
+/// A row stays for this long after its broadcast, also without a recording.
+const KEPT_MS: u64 = 90 * DAY_MS;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// Rows that one transaction removes.
+const PRUNED_MAX: usize = 200;
+
+/// What an origin knows without the tables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Setup {
+    /// The name of the Raft log.
+    pub log: u64,
+    /// `record.session_gap`.
+    pub gap_ms: u64,
+}
+
+/// Names of streams have no control characters, so no stream's prefix begins another's.
+fn prefix(stream: &StreamKey) -> String {
+    format!("{stream}\t")
+}
+
+/// The newest broadcast comes first. Rows that were made of stored segments follow the others, because their IDs may be of any log.
+fn key(stream: &StreamKey, row: &Broadcast) -> String {
+    let is_adopted = u8::from(row.log == 0);
+    format!("{stream}\t{is_adopted}{:016x}-{}", !row.id.0, row.tag)
+}
+
+/// The name of the stream that has the row with this key.
+#[must_use]
+pub fn stream_of(key: &str) -> &str {
+    key.split('\t').next().unwrap_or_default()
+}
+
+/// The broadcasts that publishes have opened, the newest first.
+fn opened(tables: &Tables, stream: &StreamKey) -> impl Iterator<Item = Broadcast> {
+    let keys = tables.keys::<Broadcast>(&format!("{stream}\t0"));
+    keys.filter_map(|key| tables.get(key).row)
+}
+
+/// The stream's newest broadcast, which may be deleted.
+#[must_use]
+pub fn newest(tables: &Tables, stream: &StreamKey) -> Option<Broadcast> {
+    opened(tables, stream).next()
+}
+
+/// The broadcasts that have a publish of this log, the newest first. There are several if the channel's visibility has changed.
+#[must_use]
+pub fn of_epoch(tables: &Tables, stream: &StreamKey, epoch: Epoch, log: u64) -> Vec<Broadcast> {
+    let recent = opened(tables, stream).take_while(|it| it.last_epoch() >= epoch);
+    Vec::from_iter(recent.filter(|it| it.log == log && it.has_epoch(epoch)))
+}
+
+/// The ID of the broadcast that a publish belonged to at a wall time.
+#[must_use]
+pub fn id_at(tables: &Tables, stream: &StreamKey, epoch: Epoch, wall_ms: u64) -> Option<Epoch> {
+    let recent = opened(tables, stream).take_while(|it| it.last_epoch() >= epoch);
+    let mut rows = recent.filter(|it| it.has_epoch(epoch) && it.was_on_air(wall_ms));
+    // A broadcast that began within the publish has another ID than its first epoch.
+    let row = rows.find(|it| it.began_ms <= wall_ms || it.id <= epoch)?;
+    Some(row.id)
+}
+
+/// Everything that decides who gets the stream's segments, and the newest entry that has changed it.
+///
+/// Release 0.4.0 has recorded published renditions. Their segments are as closed as anything that it has recorded of their channel.
+#[must_use]
+pub fn decisions(tables: &Tables, stream: &StreamKey) -> (Decisions, LogIndex) {
+    let (mut own, version) = own_decisions(tables, stream);
+    let Some(channel) = rendition::source(tables, stream) else {
+        return (own, version);
+    };
+    let (source, changed) = own_decisions(tables, &channel.stream());
+    own.close_unlabelled(source.strictest_unlabelled());
+    (own, version.max(changed))
+}
+
+fn own_decisions(tables: &Tables, stream: &StreamKey) -> (Decisions, LogIndex) {
+    let name = stream.to_string();
+    let (marks, unlabelled) = (tables.get::<Marks>(&name), tables.get::<Unlabelled>(&name));
+    let (mut version, mut rows) = (marks.version.max(unlabelled.version), Vec::new());
+    for key in tables.keys::<Broadcast>(&prefix(stream)) {
+        let found = tables.get::<Broadcast>(key);
+        version = version.max(found.version);
+        rows.extend(found.row);
+    }
+    let (marks, unlabelled) = (
+        marks.row.unwrap_or_default(),
+        unlabelled.row.unwrap_or_default(),
+    );
+    (Decisions::new(marks, unlabelled, rows), version)
+}
+
+/// Who the viewers of a stream are, at least: the gate admits only invited ones to a private channel.
+#[must_use]
+pub fn audience(tables: &Tables, stream: &StreamKey) -> Audience {
+    match Channel::of(tables, stream).is_some_and(|it| it.settings.private) {
+        true => Audience::Invited,
+        false => Audience::Viewer,
+    }
+}
+
+/// The channels whose broadcast has lost its encoder before `started_ms` and is still open, each with the time of that loss.
+/// A server that has started then knows of these outages in no other way.
+pub fn interrupted(
+    tables: &Tables,
+    started_ms: u64,
+    now_ms: u64,
+) -> impl Iterator<Item = (ChannelName, u64)> {
+    let channels = tables
+        .keys::<Channel>("")
+        .flat_map(str::parse::<ChannelName>);
+    channels.filter_map(move |name| {
+        let row = newest(tables, &name.stream())?;
+        let is_open = row.presence != Presence::Left && row.ending(row.log, now_ms).is_none();
+        (is_open && row.aired_ms < started_ms).then_some((name, row.aired_ms))
+    })
+}
+
+/// Stores a row.
+pub fn put(draft: &mut Draft<'_>, stream: &StreamKey, row: &Broadcast) {
+    draft.put(&key(stream, row), Some(row));
+}
+
+/// Changes the stored row of a broadcast, or else `row` itself. Returns the result.
+pub fn change(
+    draft: &mut Draft<'_>,
+    stream: &StreamKey,
+    row: &Broadcast,
+    change: impl FnOnce(&mut Broadcast),
+) -> Broadcast {
+    let mut row = draft.get(&key(stream, row)).unwrap_or_else(|| row.clone());
+    change(&mut row);
+    put(draft, stream, &row);
+    row
+}
+
+/// Stores what an origin has seen of a publish. A repeated call changes nothing.
+pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, setup: Setup) {
+    if crate::position(draft.peek()).is_none() || setup.log == 0 {
+        return;
+    }
+    let channel = ChannelName::of(stream).and_then(|it| draft.get::<Channel>(it.as_str()));
+    let terms = Terms {
+        log: setup.log,
+        gap_ms: setup.gap_ms,
+        channel: channel.map(|it| visibility(it.settings.private)),
+        command_ms: record::time_of(draft.peek(), stream),
+    };
+    let stored = newest(draft.peek(), stream);
+    if let Some(row) = &stored {
+        let _ = draft.get::<Broadcast>(&key(stream, row));
+    }
+    let tables = draft.peek();
+    let before = stored.clone().or_else(|| {
+        let listed = tables.get::<Recording>(&stream.to_string()).row?;
+        decisions(tables, stream).0.hand_over(&listed, &terms)
+    });
+    let version = |row| tables.get::<Broadcast>(&key(stream, row)).version;
+    let mut rows = broadcast::observe(before.as_ref().map(|it| (it, version(it))), seen, &terms);
+    if stored.is_none() {
+        // A session of 0.4.0 that is not continued needs no row.
+        rows.retain(|it| it.has_epoch(seen.epoch));
+    }
+    rows.iter().for_each(|it| put(draft, stream, it));
+}
+
+/// The broadcasts of a publish as they will be once the `pending` observations are stored, the newest first.
+#[must_use]
+pub fn preview(
+    tables: &Tables,
+    (stream, epoch): (&StreamKey, Epoch),
+    pending: &[Observation],
+    setup: Setup,
+) -> Vec<Broadcast> {
+    let mut draft = Draft::new(tables);
+    for seen in pending {
+        observe(&mut draft, stream, seen, setup);
+    }
+    of_epoch(draft.peek(), stream, epoch, setup.log)
+}
+
+/// The label of a new segment. Recording never waits for the Raft log, so the `pending` observations count, too.
+/// `None` before the migration.
+#[must_use]
+pub fn label(
+    tables: &Tables,
+    (stream, piece): (&StreamKey, &Piece),
+    pending: &[Observation],
+    setup: Setup,
+    now_ms: u64,
+) -> Option<Label> {
+    crate::position(tables)?;
+    // The segment itself is an observation, for an origin that has got only the end of a publish.
+    let implied = Observation {
+        epoch: piece.epoch,
+        began: piece.epoch,
+        is_recorded: true,
+        presence: Presence::OnAir,
+        next: piece.next,
+        since_ms: now_ms,
+        at_ms: now_ms,
+        ..Observation::default()
+    };
+    let seen = [pending, &[implied]].concat();
+    let rows = preview(tables, (stream, piece.epoch), &seen, setup);
+    Some(broadcast::label(&rows, piece).unwrap_or(Label::UNKNOWN))
+}
+
+/// The channel's visibility changes, which ends the open broadcast.
+pub(crate) fn switch(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u64) {
+    draft.depend_on::<Broadcast>(&prefix(stream));
+    if let Some(row) = newest(draft.peek(), stream) {
+        change(draft, stream, &row, |it| it.close(Ending::Switched, now_ms));
+    }
+}
+
+/// Makes the stream's private broadcasts public. Hidden ones stay hidden.
+pub(crate) fn open_private(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u64) {
+    draft.depend_on::<Broadcast>(&prefix(stream));
+    let edit = Edit {
+        is_private: Some(false),
+        ..Edit::default()
+    };
+    for row in decisions(draft.peek(), stream).0.broadcasts() {
+        if row.visibility() == Visibility::Private && !row.is_deleted {
+            change(draft, stream, row, |it| it.edit(&edit, it.log, now_ms));
+        }
+    }
+    change_unlabelled(draft, stream, |it| {
+        for visibility in [&mut it.recorded, &mut it.imported] {
+            if *visibility == Visibility::Private {
+                *visibility = Visibility::Public;
+            }
+        }
+    });
+}
+
+/// The channel is deleted, so the recordings of its renditions cannot follow it any more.
+pub(crate) fn detach_renditions(draft: &mut Draft<'_>, name: &ChannelName, row: &Channel) {
+    let least = own_decisions(draft.peek(), &name.stream())
+        .0
+        .strictest_unlabelled();
+    for stream in rendition::streams(name, row) {
+        if draft.get::<Recording>(&stream.to_string()).is_some() {
+            change_unlabelled(draft, &stream, |it| it.recorded = it.recorded.max(least));
+        }
+    }
+}
+
+/// The whole recording is deleted, so a later publish must not continue a broadcast that is off air.
+pub fn note_erased(draft: &mut Draft<'_>, stream: &StreamKey, live: Option<Epoch>, now_ms: u64) {
+    let row = newest(draft.peek(), stream);
+    if let Some(row) = row.filter(|it| live.is_none() || it.presence == Presence::Left) {
+        change(draft, stream, &row, |it| it.close(Ending::Edited, now_ms));
+    }
+}
+
+/// An import is as closed as the stream's channel is now. Unless `has_replaced`, an earlier import may still be played.
+pub fn note_import(draft: &mut Draft<'_>, stream: &StreamKey, has_replaced: bool) {
+    let now = visibility(audience(draft.peek(), stream) == Audience::Invited);
+    change_unlabelled(draft, stream, |it| {
+        it.imported = if has_replaced {
+            now
+        } else {
+            it.imported.max(now)
+        };
+    });
+}
+
+/// The row is never removed, so that its version only grows.
+pub(crate) fn change_unlabelled(
+    draft: &mut Draft<'_>,
+    stream: &StreamKey,
+    change: impl FnOnce(&mut Unlabelled),
+) {
+    let name = stream.to_string();
+    let before = draft.get::<Unlabelled>(&name).unwrap_or_default();
+    let mut after = before;
+    change(&mut after);
+    if after != before {
+        draft.put(&name, Some(&after));
+    }
+}
+
+/// Removes some old rows whose segments are gone. Returns whether there may be more.
+pub fn prune(draft: &mut Draft<'_>, now_ms: u64) -> bool {
+    let tables = draft.peek();
+    let is_obsolete = |(key, row): &(&str, Broadcast)| {
+        row.aired_ms.saturating_add(KEPT_MS) < now_ms && {
+            let listed = tables.get::<Recording>(stream_of(key)).row;
+            // Wall times are no proof, so they never decide about a row whose loss would open a segment.
+            listed.and_then(|it| it.summary()).is_none_or(|it| {
+                !row.withholds_any() && row.aired_ms.saturating_add(DAY_MS) < it.began_ms
+            })
+        }
+    };
+    let obsolete = tables.rows::<Broadcast>().filter(is_obsolete);
+    let keys = Vec::from_iter(obsolete.take(PRUNED_MAX).map(|(key, _)| key.to_owned()));
+    for key in &keys {
+        let _ = draft.get::<Recording>(stream_of(key));
+        draft.remove::<Broadcast>(key);
+    }
+    keys.len() == PRUNED_MAX
+}
+
+const fn visibility(is_private: bool) -> Visibility {
+    match is_private {
+        true => Visibility::Private,
+        false => Visibility::Public,
+    }
+}
