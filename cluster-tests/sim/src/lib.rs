@@ -50,6 +50,11 @@
 //! The leader is killed during a request that changes a channel. The channel must be entirely old or entirely new. The module
 //! `channels` has the rules.
 //!
+//! # Privacy
+//!
+//! Encoders come and go while operators hide, trim, end and delete broadcasts, and the Raft log is restored or lost. A model says which
+//! frames a stranger, a holder of a link and an operator may get. The module [`privacy`] has the rules.
+//!
 //! # HLS
 //!
 //! Edges cut a stream into segments and pack it, while processes pause, links fail in one direction and wall
@@ -89,6 +94,7 @@ mod guest;
 mod hls;
 mod locks;
 mod net;
+pub mod privacy;
 mod publisher;
 mod rooms;
 mod truth;
@@ -136,6 +142,8 @@ pub enum Worlds {
     Broadcast,
     /// Only channels.
     Channels,
+    /// Only privacy.
+    Privacy,
     /// Only HLS.
     Hls,
     /// Only leases and recordings.
@@ -152,10 +160,11 @@ impl std::str::FromStr for Worlds {
             "rooms" => Ok(Self::Rooms),
             "broadcast" => Ok(Self::Broadcast),
             "channels" => Ok(Self::Channels),
+            "privacy" => Ok(Self::Privacy),
             "hls" => Ok(Self::Hls),
             "durable" => Ok(Self::Durable),
             other => Err(format!(
-                "unknown world {other:?}: use all, ledger, rooms, broadcast, channels, hls or durable"
+                "unknown world {other:?}: use all, ledger, rooms, broadcast, channels, privacy, hls or durable"
             )),
         }
     }
@@ -272,6 +281,12 @@ pub fn run(options: Options) -> Result<Report, String> {
         channels::run(options.seed).map_err(|error| {
             let again = again(options, "channels");
             format!("seed {} (channels), at {error} -- {again}", options.seed)
+        })?;
+    }
+    if matches!(options.worlds, Worlds::All | Worlds::Privacy) {
+        privacy::run(options.seed, &mut privacy::Counts::default()).map_err(|error| {
+            let again = again(options, "privacy");
+            format!("seed {} (privacy), at {error} -- {again}", options.seed)
         })?;
     }
     if matches!(options.worlds, Worlds::All | Worlds::Hls) {

@@ -101,3 +101,24 @@ fn a_channel_is_entirely_old_or_entirely_new_whenever_the_leader_is_killed() {
     assert!(outcomes.iter().all(|count| *count > 0), "{counts:?}");
     println!("{counts:?}");
 }
+
+#[test]
+fn in_five_thousand_sequences_everybody_gets_the_frames_that_the_model_allows() {
+    let mut counts = selvage_sim::privacy::Counts::default();
+    for seed in 0..5_000 {
+        assert_eq!(
+            selvage_sim::privacy::run(seed, &mut counts),
+            Ok(()),
+            "seed {seed}"
+        );
+    }
+    let covered = [
+        counts.joins,
+        counts.splits,
+        counts.recoveries,
+        counts.shown,
+        counts.withheld,
+    ];
+    assert!(covered.iter().all(|count| *count > 1_000), "{counts:?}");
+    println!("{counts:?}");
+}

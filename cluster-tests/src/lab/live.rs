@@ -36,6 +36,7 @@ const SET_DATA_FRAME: &str = "@setDataFrame";
 pub struct Live {
     sent: Arc<Mutex<Vec<(Instant, Message)>>>,
     leave: Arc<AtomicBool>,
+    is_orderly: Arc<AtomicBool>,
     /// The publisher waits when it has sent this many messages.
     allowed: Arc<AtomicUsize>,
     thread: Option<JoinHandle<io::Result<()>>>,
@@ -128,10 +129,22 @@ impl Live {
             usize::MAX
         }));
         let (kept, told, limit) = (Arc::clone(&sent), Arc::clone(&leave), Arc::clone(&allowed));
-        let thread = std::thread::spawn(move || publish(raw, stream, pace, &kept, &told, &limit));
+        let is_orderly = Arc::new(AtomicBool::new(false));
+        let closes = Arc::clone(&is_orderly);
+        let thread = std::thread::spawn(move || {
+            publish(&mut raw, stream, pace, &kept, &told, &limit)?;
+            if closes.load(Ordering::SeqCst) {
+                raw.command(stream, "closeStream", 0.0, &[Amf::Null])?;
+            }
+            // Closing a socket with unread data resets the connection, and the last frames are lost.
+            raw.socket().shutdown(Shutdown::Write)?;
+            let _closed = io::copy(raw.socket(), &mut io::sink());
+            Ok(())
+        });
         Self {
             sent,
             leave,
+            is_orderly,
             allowed,
             thread: Some(thread),
         }
@@ -206,6 +219,16 @@ impl Live {
             "the publisher's connection broke: {result:?}"
         );
         self.sent()
+    }
+
+    /// Like [`Self::leave`], but ends the publish with `closeStream` first, as an encoder does when its user stops it.
+    ///
+    /// # Panics
+    /// The connection broke before.
+    #[track_caller]
+    pub fn finish(self) -> Vec<Message> {
+        self.is_orderly.store(true, Ordering::SeqCst);
+        self.leave()
     }
 
     fn end(&mut self) -> io::Result<()> {
@@ -419,7 +442,7 @@ fn name(body: &[u8]) -> String {
 }
 
 fn publish(
-    mut raw: Raw,
+    raw: &mut Raw,
     stream: u32,
     pace: Pace,
     sent: &Mutex<Vec<(Instant, Message)>>,
@@ -502,13 +525,10 @@ fn publish(
         }
         for message in out {
             let as_sent = as_sent(&message);
-            send(&mut raw, message, &as_sent)?;
+            send(raw, message, &as_sent)?;
         }
         if leave.load(Ordering::Relaxed) {
-            // Closing a socket with unread data resets the connection, and the last frames are lost.
-            raw.socket().shutdown(Shutdown::Write)?;
-            let _closed = io::copy(raw.socket(), &mut io::sink());
-            return Ok(());
+            break;
         }
     }
     Ok(())

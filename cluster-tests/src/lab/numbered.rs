@@ -200,6 +200,66 @@ pub fn record(edge: SocketAddr, name: &str, mode: &str, session: u32) {
     assert_eq!(encoder.end(), Some(End::Finished), "{encoder}");
 }
 
+/// A publisher of `live/NAME` that sends frames only when it is told to, and then at once. Dropping it breaks its connection.
+#[derive(Debug)]
+pub struct Manual {
+    raw: Raw,
+    stream: u32,
+    /// Frames sent so far.
+    count: u32,
+}
+
+impl Manual {
+    /// Publishes, or stands by.
+    ///
+    /// # Panics
+    /// The edge refuses.
+    #[must_use]
+    #[track_caller]
+    pub fn publish(edge: SocketAddr, name: &str) -> Self {
+        let mut raw = Raw::connect(edge, "live").expect("the edge takes a publisher");
+        let stream = raw.create_stream().expect("the edge gives a stream");
+        assert_eq!(
+            raw.publish(stream, name).expect("the edge answers"),
+            "NetStream.Publish.Start"
+        );
+        raw.send(kind::VIDEO, stream, 0, CONFIGURATION)
+            .expect("the edge reads");
+        Self {
+            raw,
+            stream,
+            count: 0,
+        }
+    }
+
+    /// Sends these frames of a session.
+    ///
+    /// # Panics
+    /// The connection is broken.
+    #[track_caller]
+    pub fn send(&mut self, session: u32, numbers: Range<u32>) {
+        for number in numbers {
+            let (time, body) = (self.count * FRAME_MS, FrameId { session, number }.body());
+            self.raw
+                .send(kind::VIDEO, self.stream, time, &body)
+                .expect("the edge reads");
+            self.count += 1;
+        }
+    }
+
+    /// Ends the publish with `closeStream`.
+    ///
+    /// # Panics
+    /// The edge does not confirm that.
+    #[track_caller]
+    pub fn finish(mut self) {
+        self.raw
+            .command(self.stream, "closeStream", 0.0, &[Amf::Null])
+            .expect("the edge reads");
+        while self.raw.next_status().expect("the edge answers") != "NetStream.Unpublish.Success" {}
+    }
+}
+
 /// A publisher of `live/NAME` on its own thread. It sends in real time, and never connects again.
 #[derive(Debug)]
 pub struct Encoder {

@@ -11,6 +11,7 @@ mod air;
 mod apps;
 mod architecture;
 mod backups;
+mod broadcasts;
 mod channels;
 mod commands;
 mod groups;

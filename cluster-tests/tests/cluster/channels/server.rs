@@ -241,10 +241,15 @@ fn a_private_channel_is_not_deleted_while_that_would_open_a_published_rendition(
     fs::write(folder.path().join("selvage.toml"), config).unwrap();
     let server = Server::start(folder.path());
     let api = &server.api;
-    api.must(r#"POST /channels {"name":"choir","private":true}"#);
     numbered::record(server.rtmp, "choir_360p", "append", 1);
     let recording = "/recordings/live/choir_360p";
     api.until(recording, |it| it["recording"] == false);
+    api.must(r#"POST /channels {"name":"choir","private":true}"#);
+    until("the channel has the suffix", SOON, || {
+        api.ask(r#"POST /recordings/live/choir_360p {"record":true}"#)
+            .0
+            == 409
+    });
     let (status, refusal) = api.ask("DELETE /channels/choir?delete_recording=true");
     assert!(
         status == 409 && refusal.to_string().contains("live/choir_360p"),

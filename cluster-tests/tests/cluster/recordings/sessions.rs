@@ -50,9 +50,13 @@ fn begin(site: &Site) -> (Live, u64) {
     (live, stream["epoch"].as_u64().unwrap())
 }
 
-/// Ends a publish, and waits until it is listed.
+/// Breaks the connection of a publish, and waits until it is listed.
 fn leave(site: &Site, (live, id): (Live, u64)) -> u64 {
     live.leave();
+    until_listed(site, id)
+}
+
+fn until_listed(site: &Site, id: u64) -> u64 {
     let api = &site.origins[0];
     api.until("/streams", |it| len(&it["streams"]) == 0);
     api.until(RECORDING, |it| {
@@ -65,9 +69,10 @@ fn leave(site: &Site, (live, id): (Live, u64)) -> u64 {
 
 /// Records a publish that no later one joins.
 fn ended_session(site: &Site) -> u64 {
-    let publish = begin(site);
+    let (live, id) = begin(site);
     site.command(&site.edges[0], "record end live/rec");
-    leave(site, publish)
+    live.finish();
+    until_listed(site, id)
 }
 
 #[test]

@@ -1,0 +1,70 @@
+//! Stored broadcasts, through the admin API and `selvage broadcast`.
+
+mod cases;
+mod fallbacks;
+mod model;
+mod renditions;
+mod update;
+
+use std::net::SocketAddr;
+
+use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, watched};
+use selvage_cluster_tests::lab::{SOON, Viewer, until};
+
+use crate::product::site::{Api, len};
+
+const RECORDING: &str = "/recordings/live/choir";
+
+/// The body of a successful response for a file of the recording.
+fn fetch(edge: SocketAddr, rest: &str) -> Option<Vec<u8>> {
+    let response = Request::new("GET", &format!("{RECORDING}{rest}")).send(edge);
+    response.unwrap().into_success().ok()
+}
+
+fn frames_at(edge: SocketAddr, rest: &str) -> Vec<FrameId> {
+    frames_in(&fetch(edge, rest).unwrap_or_default())
+}
+
+/// The paths of the segments in the recording's playlist, without their query.
+fn segments(edge: SocketAddr, query: &str) -> Vec<String> {
+    let playlist = fetch(edge, &format!("/index.m3u8?{query}")).unwrap_or_default();
+    let playlist = String::from_utf8(playlist).unwrap();
+    let names = playlist.lines().filter(|it| !it.starts_with('#'));
+    names
+        .map(|it| format!("/{}", it.split('?').next().unwrap()))
+        .collect()
+}
+
+/// Creates the channel, which is recorded. Returns the query of a link.
+fn create(api: &Api, is_private: bool) -> String {
+    api.must(&format!(
+        r#"POST /channels {{"name":"choir","record":true,"private":{is_private}}}"#
+    ));
+    let link = api.must("POST /channels/choir/links {}");
+    format!("key={}", link["key"].as_str().unwrap())
+}
+
+/// Sends frames, and waits until they have passed the origin.
+fn send(
+    encoder: &mut Manual,
+    (edge, link): (SocketAddr, &str),
+    session: u32,
+    numbers: std::ops::Range<u32>,
+) {
+    let viewer = Viewer::play(edge, "live", &format!("choir?{link}"));
+    let number = numbers.end - 1;
+    encoder.send(session, numbers);
+    until("the frames have passed the origin", SOON, || {
+        watched(&viewer).contains(&FrameId { session, number })
+    });
+}
+
+/// Waits until the publish is over, and its last segment is stored.
+fn until_off_air(api: &Api) {
+    api.until("/streams", |it| len(&it["streams"]) == 0);
+    until("the recording is complete", SOON, || {
+        let (status, recording) = api.ask(&format!("GET {RECORDING}"));
+        status == 404 || recording["recording"] == false
+    });
+}

@@ -1,0 +1,130 @@
+//! What the model does not judge: the command, trimmed plays, and the IDs in other parts.
+
+use selvage_cluster_tests::lab::netstream::NetStream;
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of};
+use selvage_cluster_tests::lab::raw::amf::Amf;
+use selvage_cluster_tests::lab::{SOON, until};
+use serde_json::{Value, json};
+
+use super::{create, frames_at, segments, send, until_off_air};
+use crate::product::site::Site;
+
+fn show(site: &Site, link: &str, session: u32) -> Value {
+    let mut encoder = Manual::publish(site.public(0), "choir");
+    send(&mut encoder, (site.public(0), link), session, 0..100);
+    let shown = site.edges[0].must("GET /broadcasts/latest?stream=live/choir");
+    assert_eq!(shown["state"], "on_air");
+    encoder.finish();
+    until_off_air(&site.edges[0]);
+    shown["id"].clone()
+}
+
+#[test]
+fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
+    let site = Site::start(3, 1);
+    let (api, edge) = (&site.edges[0], site.public(0));
+    let link = create(api, false);
+    let check = show(&site, &link, 1);
+    site.command(api, &format!("broadcast visibility choir {check} Hidden"));
+    let concert = show(&site, &link, 2);
+    site.command(api, "broadcast name choir latest Concert");
+    let listed = site.command(api, "broadcast list live/choir");
+    let words = Vec::from_iter(
+        listed
+            .lines()
+            .skip(1)
+            .map(|it| Vec::from_iter(it.split_whitespace())),
+    );
+    let shown = |line: usize| [0, 3, 4].map(|it| words[line][it].to_owned());
+    assert_eq!(
+        shown(0),
+        [concert.to_string().as_str(), "waiting", "public"],
+        "{listed}"
+    );
+    assert_eq!(
+        shown(1),
+        [check.to_string().as_str(), "ended", "hidden"],
+        "{listed}"
+    );
+    assert!(
+        words.len() == 2 && words[0].ends_with(&["Concert"]),
+        "{listed}"
+    );
+
+    site.command(api, &format!("broadcast delete choir {check}"));
+    assert_eq!(frames_at(edge, ".flv"), frames_of(2, 100));
+    assert_eq!(
+        api.ask(&format!("GET /broadcasts/{check}?stream=live/choir"))
+            .0,
+        404
+    );
+}
+
+#[test]
+fn a_trim_holds_for_files_segments_and_plays_and_can_be_undone() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.edges[0], site.public(0));
+    show(&site, &create(api, false), 1);
+    until("the edge has the recording", SOON, || {
+        frames_at(edge, ".flv").len() == 100
+    });
+    let earlier = segments(edge, "");
+    let trimmed = site.command(
+        api,
+        "broadcast trim choir latest --from 1.5 --to 7.3 --json",
+    );
+    let trimmed: Value = serde_json::from_str(&trimmed).unwrap();
+    assert_eq!(trimmed["trim"], json!({"from_ms": 2_000, "to_ms": 7_300}));
+
+    let expected = &frames_of(1, 73)[20..];
+    for file in [".flv", ".mp4"] {
+        assert_eq!(frames_at(edge, file), expected, "{file}");
+    }
+    for paths in [earlier, segments(edge, "")] {
+        let frames: Vec<FrameId> = paths.iter().flat_map(|it| frames_at(edge, it)).collect();
+        assert_eq!(frames, expected, "{paths:?}");
+    }
+    let mut player = NetStream::connect(edge);
+    player.say("play", &[Amf::text("choir"), Amf::Number(0.0)]);
+    let (_, media) = player.until("Play.Stop");
+    assert_eq!(
+        Vec::from_iter(media.iter().flat_map(|it| frames_in(&it.body))),
+        expected
+    );
+
+    site.command(api, "broadcast trim choir latest");
+    assert_eq!(frames_at(edge, ".flv"), frames_of(1, 100));
+}
+
+#[test]
+fn the_audience_and_the_events_name_the_broadcast() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.edges[0], site.public(0));
+    let link = create(api, true);
+    let mut encoder = Manual::publish(edge, "choir");
+    send(&mut encoder, (edge, &link), 1, 0..100);
+    let latest = || api.must("GET /broadcasts/latest?stream=live/choir")["id"].clone();
+    let rehearsal = latest();
+    api.until("/audience", |it| {
+        it["broadcasts"][0]["broadcast"] == rehearsal
+    });
+    let events = api.must("GET /event-log?after=0");
+    let began = events["events"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["type"] == "stream.began");
+    assert_eq!(began.unwrap()["broadcast"], rehearsal);
+
+    site.command(api, "channel set choir --public");
+    let concert = latest();
+    assert_ne!(concert, rehearsal);
+    let audiences = api.until("/audience", |it| {
+        it["broadcasts"][0]["broadcast"] == concert
+    });
+    assert_eq!(audiences["broadcasts"][1]["broadcast"], rehearsal);
+    let found = api.must(&format!("GET /audience/{rehearsal}?stream=live/choir"));
+    assert_eq!(found["id"], audiences["broadcasts"][1]["id"]);
+    let refused = api.ask(r#"POST /broadcasts/latest?stream=live/choir {"visibility":"private"}"#);
+    assert_eq!(refused.0, 409, "the live stream would stay public");
+}

@@ -1,0 +1,335 @@
+//! The simulator's model of privacy judges `selvage serve`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::time::Instant;
+
+use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, frames_in};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
+use serde_json::json;
+use sim::privacy::{Act, Audience, Counts, Frame, Name, Stage, Visibility, judge};
+use tempfile::TempDir;
+
+use super::{create, frames_at, segments, send, until_off_air};
+use crate::product::site::Api;
+
+/// The session of the frames with which a backup encoder shows that it is ready.
+const FILLER: u32 = 999;
+
+struct Serve {
+    folder: TempDir,
+    /// Counts the data folders.
+    data: u32,
+    running: Option<(Process, SocketAddr, Api)>,
+    link: String,
+    ticket: Option<String>,
+    /// The number of the last backup, and the link that it has.
+    backup: (u32, String),
+    encoder: Option<Manual>,
+    /// The priority of that encoder.
+    priority: u32,
+    /// Every segment that any playlist has named.
+    seen: BTreeSet<String>,
+}
+
+impl Serve {
+    fn new() -> Self {
+        let mut this = Self {
+            folder: tempfile::tempdir().unwrap(),
+            data: 0,
+            running: None,
+            link: String::new(),
+            ticket: None,
+            backup: (0, String::new()),
+            encoder: None,
+            priority: 1,
+            seen: BTreeSet::new(),
+        };
+        let config =
+            "access.trust_loopback = true\nrecord.folder = 'recordings'\nrecord.keep_free = '1MiB'";
+        fs::write(this.folder.path().join("selvage.toml"), config).unwrap();
+        this.act(Act::LoseLog);
+        this
+    }
+
+    fn spawn(&self, words: &str) -> Process {
+        Process::spawn(
+            words,
+            selvage().args(words.split(' ')).current_dir(&self.folder),
+        )
+    }
+
+    fn start(&mut self) {
+        let (any, data) = (ports::any(), self.data);
+        let mut process = self.spawn(&format!(
+            "serve --data data-{data} --rtmp {any} --http {any} --admin {any}"
+        ));
+        let [edge, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
+        let token = fs::read_to_string(self.folder.path().join(format!("data-{data}/admin.token")));
+        let api = Api {
+            addr,
+            token: token.unwrap().trim().to_owned(),
+        };
+        api.until("/recordings", |_| true);
+        until_off_air(&api);
+        (self.running, self.ticket) = (Some((process, edge, api)), None);
+    }
+
+    fn kill(&mut self) {
+        if let Some((mut process, ..)) = self.running.take() {
+            process.kill();
+        }
+        self.encoder = None;
+    }
+
+    fn edge(&self) -> SocketAddr {
+        self.running.as_ref().unwrap().1
+    }
+
+    fn api(&self) -> &Api {
+        &self.running.as_ref().unwrap().2
+    }
+
+    fn ask(&self, method: &str, (id, began): Name, action: &str, body: &serde_json::Value) {
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        self.api().must(&format!(
+            "{method} /broadcasts/{id}{action}?stream=live/choir&began={began} {body}"
+        ));
+    }
+
+    fn take_over(&mut self) {
+        let epoch = || self.api().ask("GET /streams/live/choir").1["epoch"].as_u64();
+        let (before, priority) = (epoch(), self.priority + 1);
+        let mut backup = Manual::publish(self.edge(), &format!("choir?priority={priority}"));
+        backup.send(FILLER, 0..RATE);
+        self.encoder.take().unwrap().finish();
+        until("the backup encoder is on air", SOON, || {
+            backup.send(FILLER, 0..RATE);
+            self.api().ask("GET /streams/live/choir").1["epoch"].as_u64() > before
+        });
+        (self.encoder, self.priority) = (Some(backup), priority);
+    }
+
+    fn query_of(&mut self, audience: Audience) -> String {
+        match audience {
+            Audience::Viewer => String::new(),
+            Audience::Invited => self.link.clone(),
+            Audience::Operator => {
+                if self.ticket.is_none() {
+                    let issued = self.api().ask("POST /tickets?stream=live/choir").1;
+                    self.ticket = issued["ticket"]
+                        .as_str()
+                        .map(|it| format!("admin_ticket={it}"));
+                }
+                self.ticket.clone().unwrap_or_default()
+            }
+        }
+    }
+}
+
+fn pairs(frames: Vec<FrameId>) -> impl Iterator<Item = Frame> {
+    frames.into_iter().map(|it| (it.session, it.number))
+}
+
+impl Stage for Serve {
+    const HAS_OUTAGES: bool = false;
+
+    fn act(&mut self, act: Act) {
+        match act {
+            Act::Publish(_) => {
+                (self.encoder, self.priority) = (Some(Manual::publish(self.edge(), "choir")), 1);
+            }
+            Act::TakeOver(_) => self.take_over(),
+            Act::Leave => self.encoder.take().unwrap().finish(),
+            Act::Lose => self.encoder = None,
+            Act::Outage { .. } => unreachable!(),
+            Act::Switch {
+                is_private,
+                opens_past,
+            } => {
+                let body = json!({"private": is_private, "open_broadcasts": opens_past});
+                self.api().must(&format!("POST /channels/choir {body}"));
+            }
+            Act::Set(name, visibility) => {
+                let word = match visibility {
+                    Visibility::Public => "public",
+                    Visibility::Private => "private",
+                    Visibility::Hidden => "hidden",
+                };
+                self.ask("POST", name, "", &json!({ "visibility": word }));
+            }
+            Act::Trim(name, from_ms, to_ms) => self.ask(
+                "POST",
+                name,
+                "/trim",
+                &json!({"from_ms": from_ms, "to_ms": to_ms}),
+            ),
+            Act::End(name) => {
+                self.ask("POST", name, "/end", &json!({}));
+                until_off_air(self.api());
+                self.encoder = None;
+            }
+            Act::Delete(name) => self.ask("DELETE", name, "", &json!(null)),
+            Act::StopRecording => drop(self.api().must("POST /sessions/stop?stream=live/choir")),
+            Act::StartRecording => drop(
+                self.api()
+                    .must(r#"POST /recordings/live/choir {"record":true}"#),
+            ),
+            Act::BackUp => {
+                self.backup = (self.backup.0 + 1, self.link.clone());
+                let admin = format!(
+                    "--admin {} --token-file data-{}/admin.token",
+                    self.api().addr,
+                    self.data
+                );
+                let backup = self.spawn(&format!(
+                    "backup backup-{}.tar --no-media {admin}",
+                    self.backup.0
+                ));
+                backup.wait(PLAYER).well("backup");
+            }
+            Act::Restart => {
+                self.kill();
+                self.start();
+            }
+            Act::Restore => {
+                self.kill();
+                (self.data, self.link) = (self.data + 1, self.backup.1.clone());
+                let restore = self.spawn(&format!(
+                    "restore backup-{}.tar --data data-{}",
+                    self.backup.0, self.data
+                ));
+                let said = restore.wait(PLAYER).well("restore").stdout;
+                assert!(said.contains("are public again"), "{said}");
+                self.start();
+            }
+            Act::LoseLog => {
+                self.kill();
+                self.data += 1;
+                self.start();
+                self.link = create(self.api(), false);
+            }
+        }
+        if matches!(act, Act::Leave | Act::Lose) {
+            until_off_air(self.api());
+        }
+    }
+
+    fn send(&mut self, frames: &[Frame]) {
+        let (edge, (session, first)) = (self.edge(), frames[0]);
+        let numbers = first..frames[frames.len() - 1].1 + 1;
+        send(
+            self.encoder.as_mut().unwrap(),
+            (edge, &self.link),
+            session,
+            numbers,
+        );
+    }
+
+    fn on_air(&mut self) -> Name {
+        let listed = self.api().until("/broadcasts?stream=live/choir", |it| {
+            it["broadcasts"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .any(|it| it["state"] == "on_air")
+        });
+        let mut all = listed["broadcasts"].as_array().unwrap().iter();
+        let on_air = all.find(|it| it["state"] == "on_air").unwrap();
+        (
+            on_air["id"].as_u64().unwrap(),
+            on_air["began"].as_u64().unwrap(),
+        )
+    }
+
+    fn recording_of(&mut self, (id, began): Name) -> Vec<Frame> {
+        let api = self.api();
+        let listed = api
+            .ask(&format!(
+                "GET /sessions/{id}?stream=live/choir&began={began}"
+            ))
+            .1;
+        let read = |name: &serde_json::Value| {
+            let target = format!(
+                "/api/v1/segments/{}?stream=live/choir",
+                name.as_str().unwrap()
+            );
+            let request = Request::new("GET", &target)
+                .headers(&[format!("Authorization: Bearer {}", api.token)]);
+            pairs(frames_in(
+                &request.send(api.addr).unwrap().into_success().unwrap(),
+            ))
+        };
+        listed["segments"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .flat_map(read)
+            .collect()
+    }
+
+    fn frames(
+        &mut self,
+        audience: Audience,
+        expected: &BTreeSet<Frame>,
+    ) -> (BTreeSet<Frame>, BTreeSet<Frame>) {
+        let (edge, gives_up) = (self.edge(), Instant::now() + SOON);
+        let (mut offered, mut reachable) = (BTreeSet::new(), BTreeSet::new());
+        until("the edge answers", 2 * SOON, || {
+            let query = self.query_of(audience);
+            offered = pairs(frames_at(edge, &format!(".flv?{query}"))).collect();
+            reachable.extend(offered.iter().copied());
+            offered.is_superset(expected) || Instant::now() > gives_up
+        });
+        let query = self.query_of(audience);
+        self.seen.extend(segments(edge, &query));
+        if audience != Audience::Operator {
+            for path in self.seen.iter().map(String::as_str).chain([".mp4"]) {
+                reachable.extend(pairs(frames_at(edge, &format!("{path}?{query}"))));
+            }
+        }
+        for frames in [&mut offered, &mut reachable] {
+            frames.retain(|it| it.0 != FILLER);
+        }
+        (offered, reachable)
+    }
+}
+
+fn play(seeds: std::ops::Range<u64>) {
+    let mut counts = Counts::default();
+    for seed in seeds {
+        assert_eq!(
+            judge(&mut Serve::new(), seed, 14, &mut counts),
+            Ok(()),
+            "seed {seed}"
+        );
+    }
+    assert!(counts.shown > 0 && counts.withheld > 0, "{counts:?}");
+}
+
+#[test]
+fn sequences_0_to_4() {
+    play(0..5);
+}
+
+#[test]
+fn sequences_5_to_9() {
+    play(5..10);
+}
+
+#[test]
+fn sequences_10_to_14() {
+    play(10..15);
+}
+
+#[test]
+fn sequences_15_to_19() {
+    play(15..20);
+}
