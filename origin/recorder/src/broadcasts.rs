@@ -222,6 +222,14 @@ impl Broadcasts {
             && (self.current(key, epoch)).is_some_and(|it| it.is_stopped(command_ms()))
     }
 
+    /// Whether the frames that an encoder has delivered on standby, between these two epochs, belong into the recording.
+    pub(super) fn lacks_standby(&self, key: &StreamKey, epoch: Epoch, resumed_in: Epoch) -> bool {
+        broadcast::newest(&self.raft.tables(), key).is_some_and(|it| {
+            it.ending(self.folder.log(), now_ms()).is_none()
+                && it.had_no_encoder_between(epoch, resumed_in)
+        })
+    }
+
     /// The first frame of a publish that may be recorded.
     pub(super) fn recorded_from(&self, key: &StreamKey, epoch: Epoch) -> u64 {
         let stored = self.current(key, epoch).and_then(|it| it.recorded_from);

@@ -33,7 +33,9 @@ impl Recorder {
         let is_stopped = self.sessions().stop_of(key, epoch, of.began).is_some()
             || self.broadcasts().is_stopped(key, epoch)
             || command.is_some_and(|it| !it.is_on && it.at_ms < of.read_micros / 1000);
-        if is_stopped {
+        let is_covered =
+            (of.resumed_in).is_some_and(|it| !self.broadcasts().lacks_standby(key, epoch, it));
+        if is_stopped || is_covered {
             return hub.links().answer_tail(by, true);
         }
         let segments = (!frames.is_empty()).then(|| {

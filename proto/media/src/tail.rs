@@ -15,4 +15,7 @@ pub struct TailOf {
     pub began: Epoch,
     /// The recording that the client has asked for.
     pub record: Option<RecordMode>,
+    /// Set if the last frames arrived on standby, after a stall: the epoch in which the publisher is on air again.
+    /// These frames are recorded only if no other encoder was on air meanwhile.
+    pub resumed_in: Option<Epoch>,
 }

@@ -36,6 +36,7 @@ pub fn messages(id: u32, of: &TailOf, frames: Option<&Backlog>) -> Vec<v1::Tail>
         }),
         read_micros: of.read_micros,
         began: of.began.0,
+        resumed_in: of.resumed_in.map_or(0, |it| it.0),
         requested: convert::record(of.record).into(),
         frames,
         has_more,
@@ -85,6 +86,7 @@ impl Receiver {
             read_micros: message.read_micros,
             began: Epoch(message.began),
             record,
+            resumed_in: (message.resumed_in != 0).then_some(Epoch(message.resumed_in)),
         };
         let (id, frames) = (message.id, std::mem::take(self).frames);
         Ok(Some(Received { id, of, frames }))
@@ -124,6 +126,7 @@ mod tests {
             read_micros: 9,
             began: Epoch(5),
             record: Some(RecordMode::Replace),
+            resumed_in: Some(Epoch(9)),
         };
         (of, replay)
     }

@@ -148,6 +148,13 @@ impl Broadcast {
         (self.first_epoch()..=self.last_epoch()).contains(&epoch)
     }
 
+    /// Whether no other encoder was on air between two publishes of the broadcast.
+    #[must_use]
+    pub fn had_no_encoder_between(&self, earlier: Epoch, later: Epoch) -> bool {
+        let mut next = self.epochs.iter().skip_while(|it| **it != earlier);
+        next.next().is_some() && next.next().is_none_or(|it| *it >= later)
+    }
+
     /// Whether operators may use this ID. A publish that two broadcasts share names the earlier one.
     #[must_use]
     pub fn is_called(&self, id: Epoch) -> bool {

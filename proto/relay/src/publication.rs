@@ -108,6 +108,8 @@ pub struct Tail {
     pub read_micros: u64,
     /// The link on which an origin was told of the end, if one carried the publish.
     pub ended_on: Option<LinkId>,
+    /// See [`media::TailOf::resumed_in`].
+    pub resumed_in: Option<Epoch>,
 }
 
 /// A message from the publisher.

@@ -23,6 +23,7 @@
 //! How the machine is driven is described in the [crate's documentation](crate).
 
 mod cadence;
+mod displaced;
 mod feed;
 mod health;
 mod lead;
@@ -359,6 +360,7 @@ impl<U: Uplink> Publisher<U> {
                 self.liveness = Liveness::new(now);
             }
             (ToPublisher::Restart { epoch }, Stage::Accepted) => {
+                self.tails.extend(self.feed.take_missed(epoch));
                 self.feed.regrant(epoch, now);
                 self.report_position();
             }

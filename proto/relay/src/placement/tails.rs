@@ -92,6 +92,7 @@ impl<T: Traces> Placement<T> {
             read_micros: tail.read_micros,
             began: entry.began.unwrap_or(last.epoch),
             record: entry.record,
+            resumed_in: tail.resumed_in,
         };
         let bytes = self.tails.bytes + tail.frames.bytes();
         let frames = (bytes <= TAILS_BYTES).then(|| Arc::from(tail.frames));

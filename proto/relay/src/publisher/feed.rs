@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use media::{Backlog, Credit, Cursor, Demand, Marks, Read};
 use model::{Class, Epoch, Frame, MediaTime, Position, prefetch};
 
+use super::displaced::Displaced;
 use super::lead::Lead;
 use super::local::{Local, LocalStream};
 use super::pieces::Pieces;
@@ -25,6 +26,7 @@ pub(super) struct Feed<U: Uplink> {
     successor: Option<Successor>,
     /// Set from the beginning of the new epoch until an origin carries it.
     earlier: Option<Box<Earlier<U>>>,
+    displaced: Option<Box<Displaced>>,
     replay: Backlog,
     cursor: Cursor,
     /// Bytes of payload in the replay that are not sent.
@@ -73,6 +75,7 @@ impl<U: Uplink> Feed<U> {
             },
             successor: None,
             earlier: None,
+            displaced: None,
             replay: replay(),
             cursor: Cursor::join(),
             unsent: 0,
@@ -118,6 +121,8 @@ impl<U: Uplink> Feed<U> {
             let time_ms = if is_made { time_ms } else { RECORDED_TIME_MS };
             let lead_ms = self.lead.note(&frame, now_micros / 1_000);
             self.reach_back(time_ms.saturating_add(lead_ms));
+            self.displaced
+                .take_if(|it| !it.is_continued_by(&self.replay));
         }
         let unsent = self.attached.as_ref().and_then(|_| self.cursor.next());
         self.replay.hold(unsent);
@@ -290,8 +295,12 @@ impl<U: Uplink> Feed<U> {
         if self.link() != Some(link) || demand.from.epoch != self.next.epoch {
             return;
         }
-        if self.pieces.is_none() || demand.is_only_origin {
+        if self.pieces.is_none() {
             self.replay.release(demand.from);
+        } else if demand.is_only_origin {
+            // The recorder can begin the tail of a displaced publisher only at a segment boundary.
+            let boundary = self.replay.boundary().unwrap_or(demand.from);
+            self.replay.release(demand.from.min(boundary));
         }
         self.waiting.is_unwatched = demand.is_unwatched;
     }
@@ -354,7 +363,15 @@ impl<U: Uplink> Feed<U> {
                 frames: Box::new(replay.share()),
                 read_micros: self.read_micros,
                 ended_on,
+                resumed_in: None,
             })
+    }
+
+    /// The publisher goes on air again in this epoch. Returns the frames that only a recording can still use.
+    pub(super) fn take_missed(&mut self, epoch: Epoch) -> Option<Tail> {
+        self.displaced
+            .take()?
+            .into_tail(&self.replay, epoch, self.read_micros)
     }
 
     /// As [`Self::end`], for a publish that waits for another origin.
@@ -377,7 +394,9 @@ impl<U: Uplink> Feed<U> {
         if self.next.epoch != Epoch::default() {
             self.end(Parting::Lost);
             let time = self.replay.newest().map(|item| item.frame.time);
-            self.begin_epoch(Epoch::default(), time.unwrap_or_default());
+            let replay = self.begin_epoch(Epoch::default(), time.unwrap_or_default());
+            let (first_new, is_recorded) = (self.next, self.pieces.is_some() && !replay.is_empty());
+            self.displaced = is_recorded.then(|| Box::new(Displaced { replay, first_new }));
             self.detached_since = None;
         }
     }

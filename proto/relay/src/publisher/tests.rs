@@ -8,6 +8,7 @@ use super::*;
 use crate::limits::SOUND_WAIT;
 
 mod demand;
+mod displaced;
 mod lead;
 mod local;
 

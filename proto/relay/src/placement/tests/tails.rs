@@ -40,6 +40,7 @@ impl Edge {
                 frames,
                 read_micros: 0,
                 ended_on,
+                resumed_in: None,
             };
             edge.placement.keep_tail(publication, tail, now);
         }
