@@ -424,6 +424,11 @@ impl Grant<Play> {
         Some(Self(self.0.clone(), Some(Arc::new(key))))
     }
 
+    /// See [`gate::Grant::opening`].
+    pub fn opening(&self) -> Option<gate::Opening> {
+        self.0.granted.lock().opening()
+    }
+
     /// See [`gate::Grant::is_unconditional`].
     pub fn is_unconditional(&self) -> bool {
         self.0.granted.lock().is_unconditional()

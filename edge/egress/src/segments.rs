@@ -48,6 +48,8 @@ type Named = (Key, Weak<Live>);
 pub struct Live {
     packed: Arc<Packed>,
     asked: Mutex<Instant>,
+    /// The newest [opening](Grant::opening) of the channel. The packager has no frames from before it.
+    opened: Mutex<Option<Duration>>,
     /// A popular file stays in slices if the process cannot afford its copy.
     popular: Mutex<Popular<Option<Arc<Whole>>>>,
     /// The stream that its players watch, which is the source of a rendition, and their loads.
@@ -158,8 +160,11 @@ impl Lives {
     /// There is no room for another stream.
     pub fn get(&self, grant: &Grant<Play>, selection: Selection) -> Result<Arc<Live>, Full> {
         let (key, account) = (&(grant.stream().clone(), selection), grant.account());
+        let opening = grant.opening();
+        let opened = opening.map(|it| it.at);
         let mut by_key = self.by_key.lock();
         if let Some(live) = by_key.get(key).filter(|it| it.short().is_none()) {
+            live.withhold_before(opened);
             *live.asked.lock() = Instant::now();
             live.packed.charge.join(account);
             if !live.packed.is_known.load(Ordering::Relaxed) {
@@ -175,11 +180,15 @@ impl Lives {
             selection,
             self.streams.charge(&key.0, account)?,
         ));
+        if opening.is_some_and(|it| it.is_recent) {
+            packed.packager.lock().withhold_past();
+        }
         let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
             packed,
             asked: Mutex::new(Instant::now()),
+            opened: Mutex::new(opened),
             popular: Mutex::default(),
             audience: Mutex::default(),
         });
@@ -261,6 +270,17 @@ async fn forget(lives: &Lives, (key, live): &Named) {
 impl Live {
     fn has_segments(&self) -> bool {
         self.look(Packager::newest).is_some()
+    }
+
+    /// Drops the segments of the time in which the channel was private, once for each opening.
+    fn withhold_before(&self, opened: Option<Duration>) {
+        let mut known = self.opened.lock();
+        if opened > *known {
+            *known = opened;
+            self.packed.packager.lock().withhold_past();
+            *self.packed.last_part.lock() = None;
+            *self.popular.lock() = Popular::default();
+        }
     }
 
     /// Why the stream was given up, if the process could not afford it.

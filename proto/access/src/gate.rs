@@ -36,7 +36,7 @@ use self::bans::Bans;
 pub use self::channels::Channel;
 pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
 use self::grant::{Basis, Granted};
-pub use self::grant::{Grant, Sharing};
+pub use self::grant::{Grant, Opening, Sharing};
 use self::guesses::{Guesses, Turn};
 pub use self::lockouts::{Closed, OldKey};
 use self::pending::{Case, Need};
@@ -97,6 +97,8 @@ pub struct Gate {
     stored_suffixes: BTreeMap<ChannelName, Vec<String>>,
     /// The channels that tokens open while they are private.
     admitting_tokens: BTreeSet<ChannelName>,
+    /// Channels that were private, and the uptime at which they became public or were created again.
+    opened: BTreeMap<ChannelName, Duration>,
     /// Private channels that were deleted, and the uptime until which their streams stay closed.
     deleted: BTreeMap<ChannelName, Duration>,
     /// The applications with a deployed version. They have a script even before an origin has reported that.
@@ -126,6 +128,7 @@ impl Gate {
             channels: BTreeMap::new(),
             stored_suffixes: BTreeMap::new(),
             admitting_tokens: BTreeSet::new(),
+            opened: BTreeMap::new(),
             deleted: BTreeMap::new(),
             deployed: BTreeSet::new(),
             bans: Bans::default(),

@@ -37,6 +37,8 @@ pub struct Packager {
     problem: Option<Problem>,
     /// There is no playlist before the frame before this one has come.
     behind: Option<Position>,
+    /// See [`Self::withhold_past`].
+    withholds_past: bool,
     /// Viewers no longer wait for a publisher.
     pub(crate) has_ended: bool,
     selection: Selection,
@@ -102,11 +104,23 @@ impl Packager {
         for frame in backlog.in_force_at_tail() {
             self.prime_at(tail, frame);
         }
+        let withholds_past = self.withholds_past;
         for seq in tail.seq..=head.seq {
             if let Some(item) = backlog.get(Position { seq, ..tail }) {
                 self.push(item.at, &item.frame);
             }
         }
+        if withholds_past {
+            self.withhold_past();
+        }
+    }
+
+    /// Drops all segments, and makes none of the frames that the edge or the origin has kept. Playlists begin at the next boundary.
+    pub fn withhold_past(&mut self) {
+        self.segments.clear();
+        (self.open, self.is_interrupted, self.withholds_past) = (None, false, true);
+        self.playlists = Default::default();
+        self.parts += 1;
     }
 
     /// Takes the next frame. Frames that it has had are ignored.
@@ -409,6 +423,10 @@ impl Packager {
             }
             return;
         };
+        if self.withholds_past && self.behind.is_some() {
+            return;
+        }
+        self.withholds_past = false;
         if self.is_interrupted {
             // Other edges have the whole segment, and playlists must not contradict theirs. So they begin again after it.
             (self.open, self.is_interrupted) = (None, false);

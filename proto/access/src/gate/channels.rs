@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::StreamKey;
 
-use super::grant::{Basis, Grant, REVIEW_AFTER, Terms};
+use super::grant::{Basis, Grant, Opening, REVIEW_AFTER, Terms};
 use super::request::Asked;
 use super::rules::uptime_at;
 use super::{Caller, Cause, Gate, Knowledge, Now, Play, Refusal, Sharing};
@@ -42,6 +42,9 @@ const DELETED: &str = "This private channel was deleted. Its name is free again 
 /// How long the stream of a deleted private channel stays closed. An edge keeps the last HLS segments for about 30 s.
 const CLOSED_AFTER_DELETION: Duration = Duration::from_secs(60);
 
+/// How long an edge or an origin may keep frames for players that join, also while it waits for a lost publisher.
+const PAST_KEPT: Duration = Duration::from_secs(60);
+
 pub(super) const UNCONFIRMED: &str = "The server cannot check keys, because no origin with a majority has answered yet. Try again later.";
 
 impl Gate {
@@ -65,12 +68,24 @@ impl Gate {
         visibility: Option<Visibility>,
         now: Now,
     ) -> bool {
+        if visibility.is_some() && self.deleted.contains_key(&name) {
+            self.opened.insert(name.clone(), now.uptime);
+        }
         self.deleted
             .retain(|deleted, until| now.uptime < *until && *deleted != name);
         let before = match visibility {
             Some(visibility) => self.channels.insert(name.clone(), visibility),
             None => self.channels.remove(&name),
         };
+        match (before, visibility) {
+            (Some(Visibility::Private), Some(Visibility::Public)) => {
+                self.opened.insert(name.clone(), now.uptime);
+            }
+            (_, None) => {
+                self.opened.remove(&name);
+            }
+            _ => {}
+        }
         if (before, visibility) == (Some(Visibility::Private), None) {
             self.deleted
                 .insert(name, now.uptime + CLOSED_AFTER_DELETION);
@@ -176,11 +191,21 @@ impl Gate {
             terms.until = None;
         }
         terms.is_invited = invitation.is_some();
+        terms.opening = terms.stream.as_ref().and_then(|it| self.opening(it, now));
         if let Some(invitation) = invitation {
             terms.sharing = terms.sharing.max(invitation.sharing);
             let ends = invitation.until.map(|it| it.max(now.uptime + REVIEW_AFTER));
             terms.until = terms.until.into_iter().chain(ends).min();
         }
+    }
+
+    fn opening(&self, stream: &StreamKey, now: Now) -> Option<Opening> {
+        let visibility = |name: &str| self.channels.get(name).copied();
+        let stream = Some(stream).filter(|_| !self.opened.is_empty())?;
+        let channel = self.owner(stream, Some(self.known_suffixes()), visibility)?;
+        let at = *self.opened.get(&channel.name)?;
+        let is_recent = now.uptime < at + PAST_KEPT;
+        Some(Opening { at, is_recent })
     }
 
     /// Whether the edge may still have media of a private channel that had this stream.

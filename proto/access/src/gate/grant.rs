@@ -39,6 +39,7 @@ pub(super) struct Terms {
     pub(super) sharing: Sharing,
     /// The viewer has a link of the stream's channel, or a token that the channel admits.
     pub(super) is_invited: bool,
+    pub(super) opening: Option<Opening>,
     /// The user that has logged in with this request.
     pub(super) user: Option<(String, Key)>,
     /// The folders of shared objects; `None` if no rule limits them.
@@ -70,6 +71,15 @@ pub enum Sharing {
     Private,
     /// The client's address or page has allowed it, so only the web origin that has asked may read the response.
     Ambient,
+}
+
+/// The last time that the stream's channel has become public. Earlier frames of the live stream are private.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Opening {
+    /// The gate's uptime then.
+    pub at: Duration,
+    /// The frames that are kept for joining players may be older.
+    pub is_recent: bool,
 }
 
 /// The least time between two reviews of a token's end, in case the system's clock is set back.
@@ -259,6 +269,12 @@ impl Grant<Play> {
     #[must_use]
     pub fn is_invited(&self) -> bool {
         self.granted.terms.is_invited
+    }
+
+    /// `None` unless the gate has seen the stream's channel become public.
+    #[must_use]
+    pub fn opening(&self) -> Option<Opening> {
+        self.granted.terms.opening
     }
 
     /// Who else may have a response.
