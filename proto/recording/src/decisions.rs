@@ -100,21 +100,6 @@ impl Decisions {
         piece.label().is_some_and(is_closed) && self.owner(piece).is_none()
     }
 
-    /// The strictest visibility of anything that release 0.4.0 has recorded of the stream.
-    #[must_use]
-    pub fn strictest_unlabelled(&self) -> Visibility {
-        let adopted = self.adopting.iter().map(|it| &self.broadcasts[*it]);
-        match self.marks.withholds_any() || adopted.into_iter().any(Broadcast::withholds_any) {
-            true => Visibility::Hidden,
-            false => self.unlabelled.recorded,
-        }
-    }
-
-    /// Makes the recorded segments without a label and a broadcast at least this closed.
-    pub fn close_unlabelled(&mut self, least: Visibility) {
-        self.unlabelled.recorded = self.unlabelled.recorded.max(least);
-    }
-
     pub(crate) fn is_deleted(&self, piece: &Piece) -> bool {
         self.is_marked_deleted(piece)
             || self.has_deleted && self.owner(piece).is_some_and(|it| it.is_deleted)

@@ -135,6 +135,12 @@ impl Marks {
         self.has_deleted(&Span::of(piece))
     }
 
+    /// The hidden and the deleted publishes.
+    pub(crate) fn withheld(&self) -> impl Iterator<Item = Span> {
+        let hidden = self.labels.iter().filter(|it| it.is_hidden);
+        hidden.map(|it| it.span).chain(self.deleted.iter().copied())
+    }
+
     /// The newest stop.
     #[must_use]
     pub fn stop(&self) -> Option<Stop> {
@@ -255,10 +261,6 @@ impl Marks {
 
     pub(crate) fn has_ended(&self, epoch: Epoch) -> bool {
         self.ended.binary_search(&epoch).is_ok()
-    }
-
-    pub(crate) fn withholds_any(&self) -> bool {
-        self.hides_any() || !self.deleted.is_empty()
     }
 
     pub(crate) fn hides_any(&self) -> bool {

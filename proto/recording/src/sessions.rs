@@ -7,6 +7,7 @@ mod adoption;
 mod clip;
 mod compat;
 mod file_name;
+mod renditions;
 #[cfg(test)]
 mod tests;
 mod tickets;

@@ -79,19 +79,9 @@ pub fn id_at(tables: &Tables, stream: &StreamKey, epoch: Epoch, wall_ms: u64) ->
 
 /// Everything that decides who gets the stream's segments, and the newest entry that has changed it.
 ///
-/// Release 0.4.0 has recorded published renditions. Their segments are as closed as anything that it has recorded of their channel.
+/// What release 0.4.0 has recorded of a published rendition is as closed as its channel's recording of that time.
 #[must_use]
 pub fn decisions(tables: &Tables, stream: &StreamKey) -> (Decisions, LogIndex) {
-    let (mut own, version) = own_decisions(tables, stream);
-    let Some(channel) = rendition::source(tables, stream) else {
-        return (own, version);
-    };
-    let (source, changed) = own_decisions(tables, &channel.stream());
-    own.close_unlabelled(source.strictest_unlabelled());
-    (own, version.max(changed))
-}
-
-fn own_decisions(tables: &Tables, stream: &StreamKey) -> (Decisions, LogIndex) {
     let name = stream.to_string();
     let (marks, unlabelled) = (tables.get::<Marks>(&name), tables.get::<Unlabelled>(&name));
     let (mut version, mut rows) = (marks.version.max(unlabelled.version), Vec::new());
@@ -100,11 +90,27 @@ fn own_decisions(tables: &Tables, stream: &StreamKey) -> (Decisions, LogIndex) {
         version = version.max(found.version);
         rows.extend(found.row);
     }
-    let (marks, unlabelled) = (
+    let (marks, mut unlabelled) = (
         marks.row.unwrap_or_default(),
         unlabelled.row.unwrap_or_default(),
     );
+    if let Some(channel) = rendition::source(tables, stream) {
+        let ((least, closing), changed) = for_renditions(tables, &channel);
+        (unlabelled.recorded, version) = (unlabelled.recorded.max(least), version.max(changed));
+        rows.extend(closing);
+    }
     (Decisions::new(marks, unlabelled, rows), version)
+}
+
+/// See [`Decisions::for_renditions`]; and the newest entry that has changed the result.
+fn for_renditions(
+    tables: &Tables,
+    channel: &ChannelName,
+) -> ((Visibility, Vec<Broadcast>), LogIndex) {
+    let stream = channel.stream();
+    let (source, version) = decisions(tables, &stream);
+    let listed = tables.get::<Recording>(&stream.to_string()).row;
+    (source.for_renditions(&listed.unwrap_or_default()), version)
 }
 
 /// Who the viewers of a stream are, at least: the gate admits only invited ones to a private channel.
@@ -254,12 +260,11 @@ pub(crate) fn open_private(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u6
 
 /// The channel is deleted, so the recordings of its renditions cannot follow it any more.
 pub(crate) fn detach_renditions(draft: &mut Draft<'_>, name: &ChannelName, row: &Channel) {
-    let least = own_decisions(draft.peek(), &name.stream())
-        .0
-        .strictest_unlabelled();
+    let ((least, closing), _) = for_renditions(draft.peek(), name);
     for stream in rendition::streams(name, row) {
         if draft.get::<Recording>(&stream.to_string()).is_some() {
             change_unlabelled(draft, &stream, |it| it.recorded = it.recorded.max(least));
+            closing.iter().for_each(|it| put(draft, &stream, it));
         }
     }
 }
