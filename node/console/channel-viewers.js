@@ -50,7 +50,7 @@ export function sharing(name, urls) {
   const update = (/** @type {Json} */ channel) => {
     const change = () => call("POST", `/channels/${name}`, { private: !channel.private });
     const toggle = channel.private
-      ? action("Make public", change, "Let everybody watch this channel and its recordings, without a share link?")
+      ? action("Make public", change, "Let everybody watch this channel without a share link? Its past broadcasts stay private until you open them under Recording.")
       : action("Make private", () => (!channel.live || confirm("Make the channel private? Viewers without a share link are disconnected.")) && change());
     const credential = channel.admit_tokens ? "a share link or a token of your site" : "a share link";
     const meaning = channel.private ? `Only people with ${credential} see this channel and its recordings.` : "Everybody can watch this channel and its recordings.";

@@ -53,6 +53,8 @@ function changing(name, session) {
   };
   return [
     action("Name", rename),
+    session.private && !session.hidden && action("Open to all", () => call("POST", target.replace("/sessions/", "/broadcasts/"), { visibility: "public" }),
+      `Let viewers without a link play ${session.title ?? session.id} of ${date(session.began)} whenever the channel is public?`),
     action(session.hidden ? "Unhide" : "Hide", () => call("POST", target, { hidden: !session.hidden })),
     action("Delete", () => call("DELETE", target), `Delete the session ${session.title ?? session.id} of ${date(session.began)}? This cannot be undone.`),
   ];
@@ -117,10 +119,11 @@ export function sessions(name, urls, ...empty) {
   };
   const cells = (/** @type {Json} */ it, /** @type {boolean} */ isPrivate) => {
     const download = (/** @type {string} */ format) => h("a", { href: file(it, format), target: "_blank" }, format);
+    const closed = it.hidden ? "Hidden" : it.private && "Private";
     // This link is meant to be passed on, so it has no ticket.
-    const page = !it.hidden && !isPrivate && h("a", { href: `${urls.web}${path}?publish=${it.id}`, target: "_blank" }, "Page");
+    const page = !closed && !isPrivate && h("a", { href: `${urls.web}${path}?publish=${it.id}`, target: "_blank" }, "Page");
     return [
-      h("span", {}, date(it.began), it.hidden && " ", it.hidden && badge("warn", "Hidden"), it.title && h("bdi", { class: "wrapped" }, it.title)),
+      h("span", {}, date(it.began), closed && " ", closed && badge("warn", closed), it.title && h("bdi", { class: "wrapped" }, it.title)),
       duration(it.seconds),
       scaled(it.bytes, "B"),
       row(button("Play", () => play(it)), page, download("MP4"), download("FLV")),
