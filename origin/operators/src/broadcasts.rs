@@ -248,8 +248,10 @@ impl Running {
         if newest.is_none_or(|it| (it.id, it.log) != (row.id, view.log)) {
             return Ok(row);
         }
-        let is_live =
-            view.live == Some(row.last_epoch()) || view.state(&row) == BroadcastState::Fallback;
+        // A fallback also outlasts a broadcast that was closed meanwhile.
+        let is_live = view
+            .live
+            .is_some_and(|it| it == row.last_epoch() || row.presence == Presence::Covered);
         let row = self
             .change_row(key, &row, &|it| it.close(Ending::Ended, now_ms()))
             .await?;
@@ -261,7 +263,10 @@ impl Running {
     }
 
     async fn delete_broadcast(&self, view: &View<'_>, found: Found<'_>) -> Result<Deleted, Error> {
-        if view.state(&found.row) == BroadcastState::OnAir {
+        if matches!(
+            view.state(&found.row),
+            BroadcastState::OnAir | BroadcastState::Fallback
+        ) {
             return Err(Error::Refused(
                 "the broadcast is on air: end it first".to_owned(),
             ));

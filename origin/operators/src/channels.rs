@@ -250,6 +250,10 @@ impl Running {
         if matches!(change, Change::Set(it) if it.private.is_some()) {
             self.until_succeeded(&name.stream()).await;
         }
+        if matches!(change, Change::Set(it) if it.open_broadcasts == Some(true)) {
+            let (_, version) = settings::broadcast::decisions(&self.raft.tables(), &name.stream());
+            self.until_edges_know(&name.stream(), version).await;
+        }
         let mut unconfirmed = match changed.concerns_edges {
             true => self.access.until_enforced().await,
             false => Vec::new(),

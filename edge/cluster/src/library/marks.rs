@@ -43,8 +43,12 @@ impl Library {
         audience: Audience,
     ) -> Result<Part, Missing> {
         let reports = self.reports(key, None).await?;
-        let part = reports.grouping.decisions.part_for(piece, audience);
-        part.ok_or(Missing::Gone)
+        let mut decisions = reports.grouping.decisions.clone();
+        // A listing may be a moment newer, and name the segment of a broadcast that has just begun.
+        if decisions.is_orphan(piece) {
+            decisions = self.find(key, audience).await.grouping.decisions;
+        }
+        decisions.part_for(piece, audience).ok_or(Missing::Gone)
     }
 
     /// Whether an operator's ticket is valid for this stream.

@@ -99,12 +99,24 @@ async fn insist(job: &Job, format: Format, ready: &Ready) -> Infallible {
             break;
         };
         while !clip.is_withdrawn() && boxed(is_still_open(job, &clip)).await {
-            sleep(RECHECK_EVERY).await;
+            let _ = timeout(RECHECK_EVERY, audience_changed(job)).await;
         }
         clip.is_withdrawn.store(true, Ordering::Relaxed);
         ready.send_replace(None);
     }
     pending().await
+}
+
+/// Returns when the stream's channel has become private or public.
+async fn audience_changed(job: &Job) {
+    let audience = || {
+        let grant = grant(&job.context, &job.rule.definition.slate.file, &job.stream);
+        grant.ok().map(|it| it.audience())
+    };
+    let before = audience();
+    while audience() == before {
+        sleep(super::LOOK_EVERY).await;
+    }
 }
 
 /// An origin that does not answer takes nothing off the air.
