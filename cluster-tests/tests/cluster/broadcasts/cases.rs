@@ -1,13 +1,15 @@
 //! What the model does not judge: the command, trimmed plays, and the IDs in other parts.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of};
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{SOON, until};
+use selvage_cluster_tests::lab::{PLAYER, SOON, http, until};
 use serde_json::{Value, json};
 
 use super::{create, frames_at, segments, send, until_off_air};
-use crate::product::site::Site;
+use crate::product::site::{Api, Site};
 
 fn show(site: &Site, link: &str, session: u32) -> Value {
     let mut encoder = Manual::publish(site.public(0), "choir");
@@ -127,4 +129,70 @@ fn the_audience_and_the_events_name_the_broadcast() {
     assert_eq!(found["id"], audiences["broadcasts"][1]["id"]);
     let refused = api.ask(r#"POST /broadcasts/latest?stream=live/choir {"visibility":"private"}"#);
     assert_eq!(refused.0, 409, "the live stream would stay public");
+}
+
+#[test]
+fn the_live_window_of_a_private_rehearsal_stays_private() {
+    check_live_window(|api, _| drop(api.must(r#"POST /channels/choir {"private":false}"#)));
+}
+
+#[test]
+fn the_live_window_of_a_deleted_private_channel_is_not_that_of_its_successor() {
+    check_live_window(|api, encoder| {
+        encoder.take().unwrap().finish();
+        until_off_air(api);
+        api.must("DELETE /channels/choir?delete_recording=true");
+        create(api, false);
+    });
+}
+
+/// `open` makes the channel public, and may end the rehearsal's publish.
+fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
+    let site = Site::start(1, 2);
+    let link = create(&site.edges[0], true);
+    let get = |edge: usize, file: &str| {
+        http::get_bytes(site.public(edge), &format!("/live/choir/{file}")).unwrap_or_default()
+    };
+    let listed = |edge: usize, query: &str| {
+        let playlist = String::from_utf8(get(edge, &format!("live.m3u8?{query}"))).unwrap();
+        let names = playlist.lines().filter(|it| !it.starts_with('#'));
+        Vec::from_iter(names.map(|it| it.split('?').next().unwrap().to_owned()))
+    };
+    let mut encoder = Manual::publish(site.public(0), "choir");
+    send(&mut encoder, (site.public(0), &link), 1, 0..100);
+    // Only the first edge has made segments. The second one gets the origin's past.
+    let rehearsal = listed(0, &link);
+    assert!(!rehearsal.is_empty());
+    let mut encoder = Some(encoder);
+    open(&site.edges[0], &mut encoder);
+    let mut encoder = encoder.unwrap_or_else(|| Manual::publish(site.public(0), "choir"));
+
+    let is_over = AtomicBool::new(false);
+    let shown = std::thread::scope(|scope| {
+        scope.spawn(|| {
+            let mut numbers = 0..;
+            until("the viewers have their playlists", PLAYER, || {
+                let number = numbers.next().unwrap();
+                encoder.send(2, number..number + 1);
+                is_over.load(Ordering::Relaxed)
+            });
+        });
+        let frames = |edge| {
+            Vec::from_iter(
+                listed(edge, "")
+                    .iter()
+                    .flat_map(|it| frames_in(&get(edge, it))),
+            )
+        };
+        let shown = [0, 1].map(frames);
+        is_over.store(true, Ordering::Relaxed);
+        shown
+    });
+    for (edge, frames) in shown.iter().enumerate() {
+        assert!(
+            !frames.is_empty() && frames.iter().all(|it| it.session == 2),
+            "{frames:?}"
+        );
+        assert!(rehearsal.iter().all(|it| get(edge, it).is_empty()));
+    }
 }

@@ -4,11 +4,11 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use selvage_cluster_tests::lab::numbered::{Manual, watched};
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_of, watched};
 use selvage_cluster_tests::lab::{PLAYER, Viewer, stays, until};
 use serde_json::Value;
 
-use super::{create, send, until_off_air};
+use super::{create, frames_at, send, until_off_air};
 use crate::product::serve::Server;
 
 fn start(folder: &Path) -> Server {
@@ -106,4 +106,85 @@ fn a_restart_in_mid_show_raises_a_problem_and_starts_the_fallback() {
     server.api.until("/problems", |it| {
         has_problem(it, "fallback_on_air") && !has_problem(it, "publisher_lost")
     });
+}
+
+/// The encoder stalls after 45 frames. `cover` returns when another source is on air. Then 55 frames arrive at once.
+/// Returns the recorded frames of that encoder, and how many it has sent.
+fn recorded_after_a_stall<T>(cover: impl FnOnce(&Server) -> T) -> (Vec<FrameId>, u32) {
+    let folder = tempfile::tempdir().unwrap();
+    let server = start(folder.path());
+    let (api, edge) = (&server.api, server.rtmp);
+    let link = create(api, false);
+    record_fallback(&server, &link);
+    let mut encoder = Manual::publish(edge, "choir");
+    send(&mut encoder, (edge, &link), 2, 0..45);
+    let other = cover(&server);
+    encoder.send(2, 45..100);
+    drop(other);
+    let mut sent = 100;
+    until("the encoder is on air again", PLAYER, || {
+        let is_back = api.ask("GET /streams/live/choir").1["source"] == "main";
+        encoder.send(2, sent..sent + 1);
+        sent += 1;
+        is_back
+    });
+    encoder.finish();
+    until_off_air(api);
+    let mut frames = Vec::new();
+    until("the last frame is recorded", PLAYER, || {
+        frames = frames_at(edge, ".flv");
+        frames.retain(|it| it.session == 2);
+        frames.last().is_some_and(|it| it.number + 1 == sent)
+    });
+    (frames, sent)
+}
+
+#[test]
+fn frames_that_arrive_after_a_stall_are_recorded_unless_a_backup_has_covered_it() {
+    let is_on_air = |server: &Server, source: &str| {
+        server.api.ask("GET /streams/live/choir").1["source"] == source
+    };
+    let (frames, sent) = recorded_after_a_stall(|server| {
+        until("the fallback is on air", PLAYER, || {
+            is_on_air(server, "fallback")
+        });
+    });
+    assert_eq!(frames, frames_of(2, sent));
+
+    let (frames, _) = recorded_after_a_stall(|server| {
+        let (mut backup, mut sent) = (Manual::publish(server.rtmp, "choir?priority=2"), 0);
+        until("the backup is on air", PLAYER, || {
+            backup.send(3, sent..sent + 1);
+            sent += 1;
+            is_on_air(server, "backup")
+        });
+        server.api.must("GET /broadcasts/latest?stream=live/choir");
+        backup
+    });
+    assert!(
+        frames.iter().all(|it| !(45..90).contains(&it.number)),
+        "{frames:?}"
+    );
+}
+
+#[test]
+fn a_broadcast_on_its_fallback_is_not_deleted_and_ends_also_after_it_was_closed() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = start(folder.path());
+    let api = &server.api;
+    let link = create(api, false);
+    record_fallback(&server, &link);
+    let mut stalled = Manual::publish(server.rtmp, "choir");
+    send(&mut stalled, (server.rtmp, &link), 3, 0..30);
+    api.until("/broadcasts/latest?stream=live/choir", |it| {
+        it["state"] == "fallback"
+    });
+    drop(stalled);
+    assert_eq!(
+        api.ask("DELETE /broadcasts/latest?stream=live/choir").0,
+        409
+    );
+    api.must(r#"POST /channels/choir {"private":true}"#);
+    api.must("POST /broadcasts/latest/end?stream=live/choir");
+    until_off_air(api);
 }

@@ -145,7 +145,7 @@ mod needs_system {
         let site = Site::start_with(1, 1, rule);
         let (api, edge) = (&site.origins[0], site.public(0));
         let admin = api.addr;
-        let first = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+        let mut first = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
         let title = format!("Пасха {HOSTILE}");
         let mut operator = browse(&format!(
             r##"{SHARED}
@@ -197,7 +197,8 @@ mod needs_system {
         });
         operator.say("");
         until_said(&mut operator, "stopped");
-        drop(first);
+        // After a lost connection, the stop would also hold for the next publish.
+        first.terminate();
         api.until("/streams", |it| len(&it["streams"]) == 0);
         let second = Live::publish(edge, "live", "rec", Pace::default());
         api.until("/recordings/live/rec", |it| len(&it["sessions"]) == 2);

@@ -17,10 +17,13 @@ use crate::jobs::stage::with_ffmpeg;
 const MARKS: [&str; 2] = ["cnry", "636e7279"];
 
 /// Settings and API fields whose names sound like secrets, but that hold none.
-const PUBLIC: [&str; 7] = [
+const PUBLIC: [&str; 9] = [
     "admin.trace_url",
     "http.public_url",
     "link.secret_optional",
+    // A switch.
+    "/channels admit_tokens",
+    "/channels/{name} admit_tokens",
     // The name of a VOD file.
     "fallback.0.file",
     "/jobs file",

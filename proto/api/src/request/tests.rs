@@ -243,9 +243,12 @@ fn documented_fields() -> Vec<(String, String, Value)> {
     // `node/admin` reads the bodies below `/node`.
     let paths = document["paths"].as_object().unwrap().iter();
     for (path, methods) in paths.filter(|(path, _)| !path.starts_with("/node/")) {
-        let path = path
-            .replace("{id}", "9?stream=live/a")
-            .replace("{stream}", "live/a");
+        let query = if path.contains("{id}") {
+            "?stream=live/a"
+        } else {
+            ""
+        };
+        let path = path.replace("{id}", "9").replace("{stream}", "live/a") + query;
         let schema = &methods["post"]["requestBody"]["content"]["application/json"]["schema"];
         for form in schema["oneOf"]
             .as_array()
