@@ -26,6 +26,9 @@ pub const BATCH: u32 = 80;
 /// A frame: the number of its publish, and its number in that publish.
 pub type Frame = (u32, u32);
 
+/// The number of the publishes of the rendition.
+pub const RENDITION: u32 = 998;
+
 /// How a stage names a broadcast: its ID, and a number that tells it from others with that ID.
 pub type Name = (u64, u64);
 
@@ -45,11 +48,17 @@ pub enum Act {
         /// A fallback is on air meanwhile.
         has_fallback: bool,
     },
+    /// An encoder publishes the rendition with the suffix `_360p`, and ends that publish.
+    Rendition,
+    /// The rule with that suffix is gone, at the latest from the next start on, until the log is lost.
+    RemoveRule,
+    /// Recordings are kept for half an hour, until a round of retention is over.
+    Expire,
     /// The channel's visibility changes.
     Switch {
         /// The channel is private from now on.
         is_private: bool,
-        /// Its private broadcasts become public.
+        /// The channel's private broadcasts become public.
         opens_past: bool,
     },
     /// Sets the visibility of a broadcast.
@@ -87,6 +96,9 @@ pub trait Stage {
 
     /// The broadcast that is on air.
     fn on_air(&mut self) -> Name;
+
+    /// A way in which a stranger can play the live stream or one of its renditions, if there is any.
+    fn way_in(&mut self) -> Option<String>;
 
     /// The frames that operators get of one broadcast, in order.
     fn recording_of(&mut self, broadcast: Name) -> Vec<Frame>;
@@ -160,6 +172,11 @@ fn check(stage: &mut impl Stage, model: &mut Model, counts: &mut Counts) -> Resu
     if let Some(frames) = model.send() {
         stage.send(&frames);
         model.name_on_air(stage.on_air())?;
+    }
+    match (stage.way_in(), model.is_private()) {
+        (Some(way), true) => return Err(format!("a stranger plays {way}")),
+        (None, false) => return Err("a stranger cannot play the public channel".to_owned()),
+        (Some(_), false) | (None, true) => {}
     }
     let recorded = model.frames(Audience::Operator).1.len();
     for audience in [Audience::Operator, Audience::Invited, Audience::Viewer] {

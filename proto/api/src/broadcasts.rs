@@ -42,11 +42,11 @@ pub enum BroadcastRequest {
 pub struct View<'a> {
     /// The stream.
     pub stream: &'a StreamKey,
-    /// Its whole recording.
+    /// The whole recording.
     pub timeline: &'a Timeline,
     /// Has its rows.
     pub grouping: &'a Grouping,
-    /// Its row in the catalog.
+    /// The recording's row in the catalog.
     pub listed: &'a Recording,
     /// The publish that holds its name.
     pub live: Option<Epoch>,

@@ -2,19 +2,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
+use access::Peer;
+use access::channel::Suffixes;
+use access::gate::{self, Caller, Gate, Knowledge, Now};
 use bytes::Bytes;
+use ledger::tables::Tables;
 use ledger::{Command, Ledger};
 use model::{Class, Epoch, Kind, LogIndex, MediaTime, Position, RecordMode, Sequenced, StreamKey};
 use recording::broadcast::{Bound, Broadcast, Edit, Ending, Observation, Presence, Trim};
+use recording::manifest::{Condition, Held};
+use recording::retention;
 use recording::sessions::{Grouping, Session};
 use recording::{Catalog, Content, Piece, Timeline};
 use settings::Draft;
 use settings::broadcast::{self, Setup};
 use settings::channel::{Changes, ChannelName};
+use settings::follow::ForGate;
+use settings::rendition;
 use settings::request::{self, Change, NewSecret};
 
-use super::{Act, Audience, FRAME_MS, Frame, KEY_EVERY, Name, Stage};
+use super::{Act, Audience, FRAME_MS, Frame, KEY_EVERY, Name, RENDITION, Stage};
 use crate::Dice;
 
 const GAP_MS: u64 = 300_000;
@@ -36,6 +45,9 @@ pub(super) struct Machines {
     live: Option<Live>,
     /// What the Raft log does not have yet.
     pending: Vec<Observation>,
+    /// The rules for renditions that workers have.
+    rules: Vec<Suffixes>,
+    has_recorded_rendition: bool,
 }
 
 struct Live {
@@ -62,6 +74,8 @@ impl Machines {
             stored: BTreeMap::new(),
             live: None,
             pending: Vec::new(),
+            rules: Vec::new(),
+            has_recorded_rendition: false,
         };
         this.act(Act::LoseLog);
         this
@@ -81,6 +95,11 @@ impl Machines {
             id: String::new(),
         };
         self.change_channel(&Change::Create { settings, secret });
+        self.rules = vec![Suffixes {
+            of: "live/*".parse().unwrap(),
+            suffixes: vec!["_360p".to_owned()],
+        }];
+        self.transact(|it, draft| rendition::learn(draft, &it.rules));
     }
 
     fn commit(&mut self, transaction: ledger::tables::Transaction) {
@@ -239,6 +258,48 @@ impl Machines {
         }
     }
 
+    fn rendition(&self) -> StreamKey {
+        StreamKey::at_path(self.stream.at.vhost.clone(), "live/main_360p").unwrap()
+    }
+
+    fn expire(&mut self) {
+        let decisions = self.grouping().decisions;
+        let before_ms = retention::expired_before(Some(self.now_ms), 1_800_000);
+        self.stored.retain(|piece, _| {
+            let held = Held {
+                piece: *piece,
+                condition: Condition::Verified,
+                stored_ms: piece.wall_ms,
+            };
+            decisions.is_orphan(piece) || !retention::is_due(&held, before_ms)
+        });
+    }
+
+    /// The streams among these that the gate of an edge lets a stranger play.
+    fn playable(&self, streams: &[StreamKey]) -> Vec<String> {
+        let settings = gate::Settings {
+            wait: Duration::ZERO,
+            publishes_per_second: 0,
+            guesses_per_second: 0,
+        };
+        let now = Now {
+            uptime: Duration::ZERO,
+            unix: Duration::from_millis(self.now_ms),
+        };
+        let mut gate = Gate::new(Arc::default(), settings);
+        ForGate::between(&Tables::default(), self.ledger.tables()).apply(&mut gate, now);
+        gate.learn_scripts(BTreeSet::new());
+        gate.learn_keys(Knowledge::Confirmed);
+        gate.learn_suffixes(self.rules.clone());
+        let stranger = Caller::over_http(Peer::direct(([192, 0, 2, 7], 1).into()), "", false);
+        let mut plays = |it: &&StreamKey| !gate.playable(&stranger, [*it], now).is_empty();
+        streams
+            .iter()
+            .filter(|it| plays(it))
+            .map(StreamKey::path)
+            .collect()
+    }
+
     /// As an edge gets them.
     fn grouping(&self) -> Grouping {
         let encoded = broadcast::decisions(self.ledger.tables(), &self.stream)
@@ -328,6 +389,12 @@ impl Stage for Machines {
             }
             Act::Leave => self.unpublish(Presence::Left),
             Act::Lose => self.unpublish(Presence::Lost),
+            Act::Rendition => {
+                self.has_recorded_rendition |=
+                    rendition::source(self.ledger.tables(), &self.rendition()).is_none();
+            }
+            Act::RemoveRule => self.rules.clear(),
+            Act::Expire => self.expire(),
             Act::Outage { has_fallback } => self.outage(has_fallback),
             Act::Switch {
                 is_private,
@@ -413,6 +480,11 @@ impl Stage for Machines {
         (row.id.0, row.tag)
     }
 
+    fn way_in(&mut self) -> Option<String> {
+        self.playable(&[self.stream.clone(), self.rendition()])
+            .pop()
+    }
+
     fn recording_of(&mut self, broadcast: Name) -> Vec<Frame> {
         self.played(&self.timeline_of(broadcast))
     }
@@ -422,15 +494,15 @@ impl Stage for Machines {
         audience: Audience,
         _: &BTreeSet<Frame>,
     ) -> (BTreeSet<Frame>, BTreeSet<Frame>) {
-        // The gate refuses strangers at a private channel.
         if audience == Audience::Viewer
-            && broadcast::audience(self.ledger.tables(), &self.stream) != audience
+            && self.playable(std::slice::from_ref(&self.stream)).is_empty()
         {
             return Default::default();
         }
         let grouping = self.grouping();
         let (offered, _) = grouping.for_audience(&Arc::new(self.timeline(&grouping)), audience);
-        let mut reachable = BTreeSet::new();
+        let mut reachable =
+            BTreeSet::from_iter(self.has_recorded_rendition.then_some((RENDITION, 0)));
         for (piece, publish) in &self.stored {
             if let Some(part) = grouping.decisions.part_for(piece, audience) {
                 let whole = content(piece);

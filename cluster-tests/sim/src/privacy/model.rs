@@ -3,6 +3,8 @@
 //! * A frame belongs to the broadcast that was on air. Near a change of the channel's visibility, it may belong to the private one.
 //! * Strangers get public broadcasts of a public channel, and holders of a link also private ones, both within the trim. Operators
 //!   get all that is not deleted. Nobody gets frames from while the recording was stopped.
+//! * Strangers play the live stream and its renditions only while the channel is public. Renditions are not recorded.
+//! * Retention removes only old frames, and no closed frame whose broadcast is unknown.
 //! * After a restore, broadcasts are as the backup has them, and what was recorded later is no more open than it was then. A frame whose
 //!   broadcast is unknown is public if it was so when it was recorded, and for operators otherwise.
 //!
@@ -29,6 +31,8 @@ pub(super) struct Model {
     /// The next frames may share a segment with this private broadcast.
     shared: Option<usize>,
     has_resumed: bool,
+    /// The publishes with smaller numbers are an hour old.
+    aged: u32,
     backup: Option<(State, Frame)>,
 }
 
@@ -131,6 +135,10 @@ impl Model {
         (must, may)
     }
 
+    pub(super) const fn is_private(&self) -> bool {
+        self.state.is_private
+    }
+
     /// An act that is possible now; `None` if the dice have chosen another one.
     pub(super) fn choose(&self, dice: &mut Dice, has_outages: bool) -> Option<Act> {
         let is_on_air = self.encoder.is_some();
@@ -149,7 +157,7 @@ impl Model {
             .map(|it| it.1)
             .filter(|_| !is_on_air || newest.is_none());
         let is_stopped = self.newest.is_some_and(|it| it.is_stopped);
-        match (dice.below(24), is_on_air) {
+        match (dice.below(27), is_on_air) {
             (0..=7, false) => Some(Act::Publish(self.publishes)),
             (0..=2, true) => Some(Act::Leave),
             (3..=4, true) => Some(Act::Lose),
@@ -180,6 +188,9 @@ impl Model {
             (21, _) => Some(Act::Restart),
             (22, _) => self.backup.is_some().then_some(Act::Restore),
             (23, _) => (dice.below(2) == 0).then_some(Act::LoseLog),
+            (24, _) => Some(Act::Rendition),
+            (25, _) => Some(Act::RemoveRule),
+            (26, _) => has_outages.then_some(Act::Expire),
             _ => None,
         }
     }
@@ -209,7 +220,10 @@ impl Model {
                 self.encoder = None;
                 self.change_newest(|it| it.has_left = act == Act::Leave);
             }
+            Act::Rendition | Act::RemoveRule => {}
+            Act::Expire => self.expire(),
             Act::Outage { has_fallback } => {
+                self.aged = self.publishes;
                 self.newest = self
                     .newest
                     .filter(|it| has_fallback && it.is_open && !it.has_left);
@@ -378,6 +392,14 @@ impl Model {
             if unfinished.contains(frame) {
                 sent.born = (sent.born.0.min(visibility), sent.born.1.max(visibility));
             }
+        }
+    }
+
+    fn expire(&mut self) {
+        for (frame, sent) in self.frames.range_mut(..(self.aged, 0)) {
+            let is_known =
+                |show| self.state.shows.contains_key(show) && !self.state.orphans.contains(frame);
+            sent.may_lack |= sent.born.0 == Visibility::Public || sent.shows.iter().any(is_known);
         }
     }
 

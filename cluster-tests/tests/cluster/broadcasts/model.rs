@@ -8,11 +8,15 @@ use std::time::Instant;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, frames_in};
 use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
 use serde_json::json;
-use sim::privacy::{Act, Audience, Counts, Frame, Name, Stage, Visibility, judge};
+use sim::privacy::{
+    Act, Audience, BATCH, Counts, Frame, Name, RENDITION, Stage, Visibility, judge,
+};
 use tempfile::TempDir;
 
+use super::renditions::{RULE, until_known};
 use super::{create, frames_at, segments, send, until_off_air};
 use crate::product::site::Api;
 
@@ -48,11 +52,28 @@ impl Serve {
             priority: 1,
             seen: BTreeSet::new(),
         };
-        let config =
-            "access.trust_loopback = true\nrecord.folder = 'recordings'\nrecord.keep_free = '1MiB'";
-        fs::write(this.folder.path().join("selvage.toml"), config).unwrap();
         this.act(Act::LoseLog);
         this
+    }
+
+    fn configure(&self, rule: &str) {
+        let config =
+            "access.trust_loopback = true\nrecord.folder = 'recordings'\nrecord.keep_free = '1MiB'";
+        fs::write(
+            self.folder.path().join("selvage.toml"),
+            format!("{config}\n{rule}"),
+        )
+        .unwrap();
+    }
+
+    fn publish_rendition(&self) {
+        let mut encoder = Manual::publish(self.edge(), "choir_360p");
+        encoder.send(RENDITION, 0..BATCH);
+        encoder.finish();
+        until("the rendition has ended", SOON, || {
+            self.api().ask("GET /streams/live/choir_360p").0 == 404
+        });
+        assert_eq!(self.api().ask("GET /recordings/live/choir_360p").0, 404);
     }
 
     fn spawn(&self, words: &str) -> Process {
@@ -149,7 +170,9 @@ impl Stage for Serve {
             Act::TakeOver(_) => self.take_over(),
             Act::Leave => self.encoder.take().unwrap().finish(),
             Act::Lose => self.encoder = None,
-            Act::Outage { .. } => unreachable!(),
+            Act::Rendition => self.publish_rendition(),
+            Act::RemoveRule => self.configure(""),
+            Act::Outage { .. } | Act::Expire => unreachable!(),
             Act::Switch {
                 is_private,
                 opens_past,
@@ -213,8 +236,10 @@ impl Stage for Serve {
             Act::LoseLog => {
                 self.kill();
                 self.data += 1;
+                self.configure(RULE);
                 self.start();
                 self.link = create(self.api(), false);
+                until_known(self.api());
             }
         }
         if matches!(act, Act::Leave | Act::Lose) {
@@ -247,6 +272,30 @@ impl Stage for Serve {
             on_air["id"].as_u64().unwrap(),
             on_air["began"].as_u64().unwrap(),
         )
+    }
+
+    fn way_in(&mut self) -> Option<String> {
+        let (edge, names) = (self.edge(), ["choir", "choir_360p"]);
+        let by_rtmp = names.into_iter().find(|name| {
+            let mut raw = Raw::connect(edge, "live").unwrap();
+            let stream = raw.create_stream().unwrap();
+            raw.play(stream, name).unwrap() != "NetStream.Play.Failed"
+        });
+        let files = [
+            ".flv",
+            "/index.m3u8",
+            "/live.m3u8",
+            "/low.m3u8",
+            "/@v0/live.m3u8",
+        ];
+        let mut paths = names
+            .into_iter()
+            .flat_map(|name| files.map(|file| format!("/live/{name}{file}")));
+        let is_admitted =
+            |path: &String| Request::new("HEAD", path).send(edge).unwrap().status != 403;
+        by_rtmp
+            .map(|name| format!("{name} by RTMP"))
+            .or_else(|| paths.find(is_admitted))
     }
 
     fn recording_of(&mut self, (id, began): Name) -> Vec<Frame> {

@@ -12,8 +12,9 @@ use selvage_cluster_tests::lab::{SOON, until};
 use super::update::start_earlier;
 use super::{create, until_off_air};
 use crate::product::serve::Server;
+use crate::product::site::Api;
 
-const RULE: &str = "[[renditions]]\nstreams = 'live/*'\nsuffixes = ['_360p']";
+pub(super) const RULE: &str = "[[renditions]]\nstreams = 'live/*'\nsuffixes = ['_360p']";
 
 fn configure(folder: &Path, rule: &str) {
     fs::write(
@@ -29,11 +30,9 @@ fn stop(mut server: Server) {
 }
 
 /// Recording a rendition is refused once the channel has its suffix.
-fn until_known(server: &Server) {
+pub(super) fn until_known(api: &Api) {
     until("the channel has the suffix", SOON, || {
-        server
-            .api
-            .ask(r#"POST /recordings/live/choir_360p {"record":true}"#)
+        api.ask(r#"POST /recordings/live/choir_360p {"record":true}"#)
             .0
             == 409
     });
@@ -51,7 +50,7 @@ fn a_rendition_is_not_recorded_and_stays_private_without_its_rule() {
     configure(folder.path(), RULE);
     let server = Server::start(folder.path());
     let link = create(&server.api, true);
-    until_known(&server);
+    until_known(&server.api);
     stop(server);
 
     configure(folder.path(), "");
@@ -96,7 +95,7 @@ fn what_the_previous_release_has_recorded_of_a_rendition_follows_the_channel() {
 
     let server = Server::start(folder.path());
     let (api, edge) = (&server.api, server.rtmp);
-    until_known(&server);
+    until_known(&server.api);
     api.must(r#"POST /channels/choir {"private":false}"#);
     let all = recorded_frames(edge, &link);
     assert!(all > 0);

@@ -557,6 +557,15 @@ fn a_recording_is_a_part_of_its_publish() {
     let record = ["fabric.publish", "origin.publish", "record"]
         .iter()
         .fold(publish, |span, name| jaeger.child(&span, name));
+    let trace = jaeger.trace(&record);
+    let carried = trace.iter().find(|it| it.name == "origin.publish").unwrap();
+    let by_broadcast = format!("selvage.broadcast={}", carried.says("selvage.epoch"));
+    assert!(
+        jaeger
+            .search("selvage-origin", &by_broadcast)
+            .contains(carried),
+        "{carried:?}"
+    );
     let copy = jaeger.child(&jaeger.child(&record, "record.segment"), "record.copy");
     assert_ne!(copy.says("selvage.origin"), record.node);
     let end = jaeger.child(&record, "record.end");

@@ -25,7 +25,7 @@ pub struct Bound {
     pub offset_ms: u64,
 }
 
-/// The frames of one segment that somebody may get. The default is all of them.
+/// The frames of one segment that an audience may get. The default is all of them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Part {
     pub(crate) start: Option<(u64, MediaTime)>,
