@@ -371,7 +371,7 @@ fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
             Ordering::Equal => {
                 next.wall_ms - one.wall_ms <= one.duration_ms.saturating_add(SAME_MS)
             }
-            Ordering::Less => true,
+            Ordering::Less => next.first <= one.next || !one.is_of_other_broadcast(next),
             Ordering::Greater => false,
         });
         sessions.extend(runs.map(<[Piece]>::to_vec));

@@ -72,6 +72,18 @@ impl Piece {
         })
     }
 
+    /// Whether the labels of two segments name different broadcasts.
+    pub(crate) fn is_of_other_broadcast(&self, other: &Self) -> bool {
+        let tag = |it: &Self| {
+            it.label()
+                .filter(|it| *it != Label::UNKNOWN)
+                .map(|it| it.tag)
+        };
+        tag(self)
+            .zip(tag(other))
+            .is_some_and(|(own, other)| own != other)
+    }
+
     /// The same segment with a label.
     #[must_use]
     pub fn labelled(self, label: Label) -> Self {
