@@ -18,11 +18,11 @@ pub const LATENCY_MAX: Duration = Duration::from_secs(20);
 pub struct Srt {
     /// Whether SRT callers may publish and play.
     pub enabled: bool,
-    /// The minimum [latency](docs/encoders.md#latency), which is the time in which a lost packet can be sent again. Callers may ask
-    /// for more. The greater value of the two ends applies, up to 20 s. The latency delays viewers only after a loss. If the edge
-    /// warns about its receive buffer, run `sysctl -w net.core.rmem_max=4194304`.
-    #[serde(with = "node::config::duration")]
-    pub latency: Duration,
+    /// The minimum [latency](docs/encoders.md#latency), which is the time in which a lost packet can be sent again. By default, the
+    /// minimum is 1.5 s for encoders and 120 ms for players. Callers may ask for more, up to 20 s. An encoder's latency delays viewers
+    /// only after a loss. If the edge warns about its receive buffer, run `sysctl -w net.core.rmem_max=4194304`.
+    #[serde(with = "node::config::duration_option")]
+    pub latency: Option<Duration>,
     /// A file with the [passphrase](docs/encoders.md#encryption) that every caller must use. Without a passphrase, calls are not
     /// encrypted. The passphrase has 10 to 80 bytes, and is read at the start. Wrong passphrases count against
     /// `limits.guesses_per_second`.
@@ -45,7 +45,7 @@ impl Default for Srt {
     fn default() -> Self {
         Self {
             enabled: true,
-            latency: Duration::from_millis(120),
+            latency: None,
             passphrase_file: None,
         }
     }
@@ -53,13 +53,14 @@ impl Default for Srt {
 
 impl Srt {
     pub(super) fn validate(&self) -> Result<(), Invalid> {
-        if (Duration::from_millis(20)..=LATENCY_MAX).contains(&self.latency) {
+        let allowed = Duration::from_millis(20)..=LATENCY_MAX;
+        let Some(wrong) = self.latency.filter(|it| !allowed.contains(it)) else {
             return Ok(());
-        }
+        };
         let expected = format!("from 20ms to {}", format_duration(LATENCY_MAX));
         Err(Invalid::new(
             "srt.latency",
-            format_duration(self.latency),
+            format_duration(wrong),
             expected,
         ))
     }

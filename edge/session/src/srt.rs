@@ -55,7 +55,7 @@ impl Shared {
     ) -> Self {
         let settings = srt::Settings {
             latency_max: SRT_LATENCY_MAX,
-            ..srt::Settings::with_latency(config.srt.latency)
+            ..(config.srt.latency).map_or_else(srt::Settings::default, srt::Settings::with_latency)
         };
         Self(Arc::new(Inner {
             settings,

@@ -35,6 +35,12 @@ const ACKS_KEPT: usize = 16;
 /// A packet that is further ahead is ignored. This is more than 250 Mbit/s send within the timeout.
 const AHEAD_MAX: u64 = 1 << 17;
 
+/// A gap is reported this often within the latency, if the round trip allows that.
+const REPORTS_MIN: u32 = 6;
+
+/// So many missing packets are no sign of a full queue.
+const STRAY_LOSSES_MAX: u64 = 16;
+
 /// With more gaps, the oldest is given up.
 const GAPS_MAX: usize = 1024;
 
@@ -88,6 +94,8 @@ pub(crate) struct Receiver {
     probe: Option<(u64, Instant)>,
     /// The capacity of the path in packets a second. Encoders show it, and some adapt their bit rate to it.
     capacity: u32,
+    /// The packets a second that arrived between the last two full ACKs.
+    packet_rate: u32,
     round_trip: RoundTrip,
     stats: Stats,
 }
@@ -112,6 +120,7 @@ impl Receiver {
             unanswered: VecDeque::new(),
             probe: None,
             capacity: 0,
+            packet_rate: 0,
             round_trip: RoundTrip::UNKNOWN,
             stats: Stats {
                 latency,
@@ -271,10 +280,7 @@ impl Receiver {
         if self.nak_at.is_none_or(|at| now < at) {
             return false;
         }
-        let retry = match self.round_trip.measured() {
-            Some(_) => self.round_trip.retry(),
-            None => (self.stats.latency / 3).clamp(EARLY_ACK_EVERY, self.round_trip.retry()),
-        };
+        let retry = self.retry();
         let start = out.len();
         let due = self.gaps.iter_mut().filter(|gap| gap.nak_at <= now);
         for gap in due.take(body_max / 8) {
@@ -289,6 +295,21 @@ impl Receiver {
         }
         self.nak_at = self.gaps.iter().map(|gap| gap.nak_at).min();
         out.len() > start
+    }
+
+    /// The time after which a gap is reported again. Many missing packets mean that a queue on the path has overflowed. Their
+    /// repairs wait in that queue, and duplicates of them would overflow it again.
+    fn retry(&self) -> Duration {
+        let latency = self.stats.latency;
+        let round_trip = match self.round_trip.measured() {
+            Some(_) => self.round_trip.retry(),
+            None => (latency / 3).clamp(EARLY_ACK_EVERY, self.round_trip.retry()),
+        };
+        let missing: u64 = self.gaps.iter().map(|gap| gap.end - gap.first).sum();
+        let sending_ms =
+            (missing.saturating_sub(STRAY_LOSSES_MAX) * 1000).checked_div(self.packet_rate.into());
+        let queued = Duration::from_millis(sending_ms.unwrap_or(0));
+        (round_trip + queued).min(round_trip.max(latency / REPORTS_MIN))
     }
 
     /// Appends an ACK, if one is due.
@@ -334,6 +355,7 @@ impl Receiver {
             rate(stats.bytes - last.bytes),
         ];
         let number = last.number % !TOP + 1;
+        self.packet_rate = packets;
         let [time, variance] = self.round_trip.words();
         stamp.control(control::ACK, number, out);
         packet::put(out, &[sequence(self.next), time, variance, WINDOW]);

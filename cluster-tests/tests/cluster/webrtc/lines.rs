@@ -120,8 +120,15 @@ mod timed {
         );
     }
 
-    /// Publishes to both servers in turn. `publish` gets the line, the stream, and the HTTP port of the server.
-    fn compare(is_srt: bool, publish: impl Fn(SocketAddr, &str, SocketAddr) -> Process) {
+    /// A server, with its HTTP port.
+    #[derive(Clone, Copy)]
+    enum Server {
+        Selvage(SocketAddr),
+        MediaMtx(SocketAddr),
+    }
+
+    /// Publishes to both servers in turn. `publish` gets the line, the stream and the server.
+    fn compare(is_srt: bool, publish: impl Fn(SocketAddr, &str, Server) -> Process) {
         let mut site = site(1, 1, "");
         let edge = site.public(0);
         let udp = if is_srt {
@@ -132,7 +139,7 @@ mod timed {
         let is_live = |stream: &str| site.edges[0].ask(&format!("GET /streams/{stream}")).0 == 200;
         let own = published(
             &lines(udp),
-            |line, stream| publish(line, stream, edge),
+            |line, stream| publish(line, stream, Server::Selvage(edge)),
             (edge, &is_live),
         );
         let peer = MediaMtx::start();
@@ -140,7 +147,7 @@ mod timed {
         let is_live = |stream: &str| peer.publishes(stream) > 0;
         let other = published(
             &lines,
-            |line, stream| publish(line, stream, peer.webrtc),
+            |line, stream| publish(line, stream, Server::MediaMtx(peer.webrtc)),
             (peer.rtmp, &is_live),
         );
         judge(own, Some(other));
@@ -150,7 +157,8 @@ mod timed {
     #[test]
     fn whip_delivers_every_frame_at_40_ms_and_never_fewer_than_mediamtx() {
         let file = source();
-        compare(false, |line, stream, http| {
+        compare(false, |line, stream, server| {
+            let (Server::Selvage(http) | Server::MediaMtx(http)) = server;
             let mut command = python("datachannel");
             command
                 .env("UDP", line.to_string().replace(':', " "))
@@ -165,8 +173,13 @@ mod timed {
     #[test]
     fn srt_delivers_every_frame_at_40_ms_and_never_fewer_than_mediamtx() {
         let file = source();
-        compare(true, |line, stream, _| {
-            let url = format!("srt://{line}?latency=2000000&streamid=publish:{stream}");
+        compare(true, |line, stream, server| {
+            // MediaMTX would wait only 120 ms for a repair, so it is asked for the latency that Selvage chooses by itself.
+            let latency = match server {
+                Server::Selvage(_) => "",
+                Server::MediaMtx(_) => "latency=1500000&",
+            };
+            let url = format!("srt://{line}?{latency}streamid=publish:{stream}");
             encoder(
                 Ffmpeg::Modern,
                 &format!("-re -i {} -c copy -f mpegts {url}", file.display()),

@@ -77,12 +77,24 @@ fn the_stream_id_has_reversed_words_and_arrives_unchanged() {
 }
 
 #[test]
+fn by_default_a_listener_waits_long_for_an_encoder_and_does_not_delay_a_player() {
+    let mut scene = Scene::new(Dial::default(), Settings::with_latency(ms(120)));
+    let (call, now, mut answer) = (scene.call(), scene.now, Vec::new());
+    let unlocked = call.unlock(None).unwrap();
+    let mut accepted = call.accept(unlocked, &Settings::default(), [3; 32], now);
+    accepted.poll_transmit(now, &mut answer).unwrap();
+    let called = scene.caller.handle(&answer, now).unwrap().unwrap();
+    let latencies = [accepted, called].map(|it| it.stats().latency);
+    assert_eq!(latencies, [ms(1500), ms(120)]);
+}
+
+#[test]
 fn the_greater_latency_counts_up_to_a_limit_and_the_answer_is_repeated() {
     for (asked, agreed) in [(0, 120), (2000, 2000), (60_000, 10_000)] {
         let mut scene = Scene::new(Dial::default(), Settings::with_latency(ms(asked)));
         let (call, now) = (scene.call(), scene.now);
         let unlocked = call.unlock(None).unwrap();
-        let mut accepted = call.accept(unlocked, &Settings::default(), [3; 32], now);
+        let mut accepted = call.accept(unlocked, &Settings::with_latency(ms(120)), [3; 32], now);
         assert_eq!(accepted.stats().latency, ms(agreed));
         let (mut first, mut second) = (Vec::new(), Vec::new());
         accepted.poll_transmit(now, &mut first).unwrap();

@@ -135,6 +135,22 @@ fn a_gap_is_given_up_after_the_latency_and_reported_once_in_a_round_trip() {
 }
 
 #[test]
+fn a_long_gap_is_reported_again_only_when_its_repair_can_have_passed_a_queue() {
+    let naks = |outage: u64| {
+        let path = Path {
+            outage: ms(3000)..ms(3000 + outage),
+            ..clean()
+        };
+        let mut network = Network::connect(plan(path, 1200));
+        network.censored.insert(control::NAK, usize::MAX);
+        network.stream(CALLER, 6, 10_000);
+        network.ends[LISTENER].count(Some(control::NAK))
+    };
+    let [short, long] = [40, 400].map(naks);
+    assert!(short > 15 && (6..=7).contains(&long), "{short}, {long}");
+}
+
+#[test]
 fn sequence_numbers_and_timestamps_wrap_under_loss_and_drift() {
     let mut network = Network::connect(Plan {
         first_sequence: Some(0x7fff_ff00),
