@@ -1,5 +1,7 @@
 //! Sends the events of the cluster to `events.url`, in order, and signed as <https://www.standardwebhooks.com> describes.
 
+pub(crate) mod spool;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 

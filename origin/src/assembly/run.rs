@@ -16,6 +16,7 @@ use tower::util::MapResponseLayer;
 use super::{Origin, RunError};
 use crate::metrics;
 use crate::watching::Watched;
+use crate::webhook::spool;
 use hub::Hub;
 use origin_apps::Apps;
 use origin_operators::{Backups, Running};
@@ -31,6 +32,9 @@ const CLOSING: Duration = Duration::from_secs(2);
 
 /// Timeout for passing the last events to the other origins and the webhook.
 const LAST_EVENTS: Duration = Duration::from_secs(5);
+
+/// Timeout for storing the events that the webhook has not taken.
+const LAST_SAVE: Duration = Duration::from_secs(2);
 
 /// Timeout for another origin to take over the lead at shutdown.
 const HANDING_OVER: Duration = Duration::from_secs(2);
@@ -167,7 +171,13 @@ impl Origin {
         watched.watch(&config, &problems, &mut reporting);
         let (mut telling, told) = (JoinSet::new(), Drain::new());
         telling.spawn(reports.report_to_others(told.clone()));
+        let (mut saving, saved) = (JoinSet::new(), Drain::new());
         if let Some(webhook) = webhook {
+            saving.spawn(spool::start(
+                &config.folder(),
+                problems.clone(),
+                saved.clone(),
+            ));
             telling.spawn(node::task::boxed(
                 webhook.run(problems.clone(), told.clone()),
             ));
@@ -245,9 +255,8 @@ impl Origin {
             tokio::join!(recorder.stop(), apps.until_released());
             told.start();
             let _ = tokio::time::timeout(LAST_EVENTS, telling.join_all()).await;
-            if let events @ 1.. = problems.with(|node, now| node.stranded(now)) {
-                tracing::warn!(events, "the event webhook has not taken the last events");
-            }
+            saved.start();
+            let _ = tokio::time::timeout(LAST_SAVE, saving.join_all()).await;
             stopped.start();
         };
         let mut member_ended = None;

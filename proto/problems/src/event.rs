@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::problem::Problem;
 
-/// Something that has happened at a node.
+/// Something that has happened at a node. Origins store the JSON form for the webhook, so later releases must read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     /// Identifies the process that has recorded the event. See [`Identity::source`](crate::Identity::source).

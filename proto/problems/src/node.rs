@@ -1,11 +1,12 @@
 //! The problems and events of one edge or origin.
 
 use std::cmp::Reverse;
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use crate::event::{Cursor, Event, Happening, Tracing};
 use crate::inspection::{Inspection, Now, Settings};
-use crate::journal::{Batch, Journal, SHORT_MS};
+use crate::journal::{Batch, EVENTS_MAX, Journal, SHORT_MS};
 use crate::monitor::{Change, Monitor};
 use crate::peers::{Lead, Peers, Presence};
 use crate::problem::Problem;
@@ -35,6 +36,8 @@ pub struct Node {
     /// Events that this node has recorded.
     recorded: u64,
     delivered: Cursor,
+    /// See [`Self::restore`]. These events stay out of the journal, which would take their streams and problems for present ones.
+    restored: VecDeque<Event>,
     is_leader: bool,
     is_leaving: bool,
 }
@@ -58,6 +61,7 @@ impl Node {
             peers: Peers::default(),
             recorded: 0,
             delivered: Cursor::default(),
+            restored: VecDeque::new(),
             is_leader: false,
             is_leaving: false,
         }
@@ -283,39 +287,67 @@ impl Node {
 
     // ----- the webhook
 
-    /// The next event for the webhook, if this origin is the one that sends: the first by name among those that have a webhook.
-    /// The choice needs no majority, so the webhook also learns that the majority is lost.
+    /// Takes the events that were [stranded](Self::stranded) when this origin last ran. No other origin may know them, so this one
+    /// sends them, before any newer events.
+    pub fn restore(&mut self, events: Vec<Event>) {
+        self.restored = events.into();
+        self.forget_delivered();
+    }
+
+    /// The next event for the webhook.
     #[must_use]
     pub fn undelivered(&self, now: Now) -> Option<Event> {
+        if now.uptime < WEBHOOK_DELAY && !self.is_leaving {
+            return None;
+        }
+        self.lacking(1, now).next()
+    }
+
+    /// The newest [`EVENTS_MAX`] events that the webhook lacks and that no other origin would send. The driver stores them.
+    #[must_use]
+    pub fn stranded(&self, now: Now) -> Vec<Event> {
+        let mut events: Vec<_> = self.lacking(EVENTS_MAX, now).collect();
+        events.split_off(events.len().saturating_sub(EVENTS_MAX))
+    }
+
+    /// The restored events that the webhook lacks, and then up to `limit` events of the journal if this origin is the sender.
+    fn lacking(&self, limit: usize, now: Now) -> impl Iterator<Item = Event> {
+        // A node that is still running reports the restored events again.
+        let mut cursor = self.delivered.clone();
+        self.restored.iter().for_each(|it| cursor.pass(it));
+        let newer = self
+            .is_sender(now)
+            .then(|| self.journal.after(&cursor, limit));
+        (self.restored.iter().cloned()).chain(newer.unwrap_or_default().events)
+    }
+
+    /// Whether this origin sends the journal to the webhook: it is the first by name among those that have a webhook.
+    /// The choice needs no majority, so the webhook also learns that the majority is lost.
+    fn is_sender(&self, now: Now) -> bool {
         let own = (self.is_leaving, &self.identity.name);
         let mut senders = self.peers.all.iter().filter(|(_, it)| it.has_webhook);
         let is_another = senders
             .any(|(name, it)| it.reports(now, &self.settings) && (it.is_leaving, name) < own);
-        if is_another
-            || !self.identity.has_webhook
-            || now.uptime < WEBHOOK_DELAY && !self.is_leaving
-        {
-            return None;
-        }
-        self.journal.after(&self.delivered, 1).events.pop()
-    }
-
-    /// How many events the webhook lacks that no other origin would send.
-    #[must_use]
-    pub fn stranded(&self, now: Now) -> usize {
-        let lacking = || self.journal.count_after(&self.delivered);
-        self.undelivered(now).map_or(0, |_| lacking())
+        self.identity.has_webhook && !is_another
     }
 
     /// The webhook has taken an event.
     pub fn handle_delivery(&mut self, event: &Event) {
         self.delivered.pass(event);
+        self.forget_delivered();
+    }
+
+    /// Removes the restored events that the webhook has.
+    fn forget_delivered(&mut self) {
+        let delivered = &self.delivered;
+        (self.restored).retain(|it| it.number > delivered.of(it.source));
     }
 
     fn note_delivered(&mut self, delivered: &Cursor) {
         for (source, number) in &delivered.0 {
             self.delivered.raise(*source, *number);
         }
+        self.forget_delivered();
         if self.delivered.0.len() > 2 * crate::event::SOURCES_MAX {
             self.journal.drop_unknown(&mut self.delivered);
         }

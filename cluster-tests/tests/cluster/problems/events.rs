@@ -197,3 +197,63 @@ fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_
         "problem.ended webhook_failed",
     ]);
 }
+
+#[test]
+fn the_webhook_gets_the_events_of_its_outage_after_a_restart_and_after_a_crash() {
+    let addr = ports::free(1)[0];
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("secret");
+    std::fs::write(&file, SECRET).unwrap();
+    let plan = Plan {
+        origin_keys: format!("events.url = 'http://{addr}/'\nevents.secret_file = {file:?}\n"),
+        ..Plan::of(1, 1)
+    };
+    let mut site = plan.start();
+    let spool = site.cluster.origins[0].data().join("webhook-events.json");
+    let record_to_its_end = |site: &Site, name: &str| {
+        record(site.public(0), name, "record", 1);
+        let ended = format!("recording.ended live/{name}");
+        site.edges[0].until("/event-log?after=0", |it| {
+            let mut events = it["events"].as_array().unwrap().iter();
+            events.any(|it| summary(it) == ended)
+        });
+    };
+
+    record_to_its_end(&site, "a");
+    site.cluster.origins[0].process.terminate();
+    until("the origin has stopped", SOON, || {
+        site.cluster.origins[0].process.ended().is_some()
+    });
+    site.cluster.origins[0].start_again();
+    site.edges[0].until("/recordings/live/a", |it| it["recording"] == false);
+    record_to_its_end(&site, "b");
+    until("the events are stored", SOON, || {
+        let stored = std::fs::read_to_string(&spool).unwrap_or_default();
+        stored.matches("recording.ended").count() == 2
+    });
+    site.cluster.origins[0].restart();
+
+    let (host, port) = (addr.ip().to_string(), addr.port().to_string());
+    let office = node(BACK_OFFICE, &[&host, &port, SECRET]);
+    let received = || printed(&office).iter().map(summary).collect::<Vec<_>>();
+    until("the webhook has everything", PLAYER, || {
+        received()
+            .iter()
+            .filter(|it| *it == "origin.started")
+            .count()
+            == 3
+            && !spool.exists()
+    });
+    let mut received = received();
+    received.retain(|it| it.starts_with("recording.") || it.starts_with("stream.began"));
+    let of = |name| {
+        ["stream.began", "recording.began", "recording.ended"].map(|it| format!("{it} live/{name}"))
+    };
+    // The events of the edge and of the origin may overtake each other.
+    received.chunks_mut(3).for_each(<[_]>::sort);
+    let expected = ["a", "b"].map(of).map(|mut it| {
+        it.sort();
+        it
+    });
+    assert_eq!(received, expected.concat());
+}
