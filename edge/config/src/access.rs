@@ -25,6 +25,9 @@ pub struct Access {
     /// Applications whose HTTP viewers are not presented to the application's [script](docs/scripts.md#access).
     /// `*` stands for all applications.
     pub http_without_script: Vec<String>,
+    /// Applications that refuse all clients while they have no [script](docs/scripts.md#access), for example before the first
+    /// deployment or after a restore. `*` stands for all applications.
+    pub needs_script: Vec<String>,
     /// Networks whose clients are refused. The refusal also covers pages and `/selvage/admin/`, whatever the rules allow. A ban does
     /// not cover `/selvage/admin/`, so that you can lift a ban of your own address.
     pub refuse: Vec<String>,
@@ -46,6 +49,7 @@ impl Default for Access {
             open: false,
             trust_loopback: true,
             http_without_script: Vec::new(),
+            needs_script: Vec::new(),
             refuse: Vec::new(),
             allow: Vec::new(),
             tokens: TokenRules::default(),
@@ -278,6 +282,7 @@ impl Access {
             distrusts_loopback: !self.trust_loopback,
             webhook: asked.clone(),
             http_without_script: self.http_without_script.clone(),
+            needs_script: self.needs_script.clone(),
         };
         if !self.open {
             let is_free = |verb: &Verb| {

@@ -470,20 +470,31 @@ impl Gate {
             }
             Wanted::Connect(_) | Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => {}
         }
+        if let Some(at) = instances.iter().find(|it| !self.has_script(&it.app)) {
+            let why = format!(
+                "The application {} has no script yet, and access.needs_script lists it.",
+                at.app
+            );
+            return Err(Refusal::new(Cause::Unavailable, "no_script", why));
+        }
         let answers = || caller.script.iter().chain(accepted);
         let mut instances = instances.into_iter();
         Ok(instances.find(|at| answers().all(|answer| answer.at != *at)))
     }
 
-    /// Whether an application has a script that decides about this client.
+    /// Whether the script of an application must decide about this client. The script may be missing.
     fn is_scripted_for(&self, asked: &Asked, app: &AppName) -> bool {
         let caller = &asked.caller;
-        let mut known = self.scripts.iter().chain([&self.deployed]);
-        let has_script = known.any(|all| all.contains(app.as_str()));
-        let mut open = self.policy.http_without_script.iter();
+        let lists_app = |names: &[String]| names.iter().any(|it| it == "*" || it == app.as_str());
         let is_http_viewer = caller.is_http && asked.wanted.is_play();
-        let is_open = is_http_viewer && open.any(|name| name == "*" || name == app.as_str());
-        has_script && !is_open && !caller.skips_scripts
+        let is_open = is_http_viewer && lists_app(&self.policy.http_without_script);
+        let is_scripted = self.has_script(app) || lists_app(&self.policy.needs_script);
+        is_scripted && !is_open && !caller.skips_scripts
+    }
+
+    fn has_script(&self, app: &AppName) -> bool {
+        let mut known = self.scripts.iter().chain([&self.deployed]);
+        known.any(|all| all.contains(app.as_str()))
     }
 
     fn review_granted(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {

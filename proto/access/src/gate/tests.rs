@@ -280,6 +280,26 @@ fn the_objects_of_a_connection_end_with_its_key() {
 }
 
 #[test]
+fn an_application_that_needs_a_script_refuses_everybody_until_it_has_one() {
+    let mut gate = running(Policy {
+        needs_script: vec!["chat".to_owned(), "shop".to_owned()],
+        ..Policy::default()
+    });
+    for (path, expected) in [
+        ("chat/a", "script"),
+        ("shop/a", "Unavailable"),
+        ("live/a", "granted"),
+    ] {
+        let (viewer, named) = (caller(FAR, ""), stream(path));
+        let shown = gate.playable(&viewer, [&named], at(0)).len();
+        assert_eq!(shown, usize::from(expected == "granted"));
+        let played = gate.admit(Request::play(viewer, named.clone()), at(0));
+        let published = gate.admit(Request::publish(caller(FAR, ""), named), at(0));
+        assert_eq!([word(&played), word(&published)], [expected; 2]);
+    }
+}
+
+#[test]
 fn an_http_viewer_is_presented_to_the_script_unless_the_application_is_listed() {
     for (listed, expected) in [("other", "script"), ("chat", "granted"), ("*", "granted")] {
         let mut gate = running(Policy {
