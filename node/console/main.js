@@ -4,6 +4,7 @@ import { ApiError, follow, get, hasToken, login, setToken } from "./api.js";
 import { apps, object, objects } from "./apps.js";
 import { channel } from "./channel.js";
 import { channels } from "./channels.js";
+import { showHelpFor } from "./help.js";
 import { jobs } from "./jobs.js";
 import { keys } from "./keys.js";
 import { addSample, overview } from "./overview.js";
@@ -66,6 +67,7 @@ async function navigate() {
   const [, named = "", ...rest] = location.hash.split("/");
   const [section, name] = SECTIONS.has(named) ? [named, rest.join("/")] : ["channels", ""];
   const [list, item = list] = SECTIONS.get(section) ?? [];
+  showHelpFor(section, name);
   tabs.hidden = section === "channels";
   nav.querySelectorAll("a").forEach((link, index) => (link.ariaCurrent = index === (tabs.hidden ? 0 : 1) ? "true" : null));
   for (const link of tabs.querySelectorAll("a")) {
@@ -88,7 +90,7 @@ async function navigate() {
       return;
     }
     if (problem instanceof ApiError && problem.status === 401) {
-      return askForToken("The token is no longer valid.");
+      return askForToken("The admin token is no longer valid.");
     }
     if (!isShown) {
       main.replaceChildren(...nodes(page?.nodes ?? []));
@@ -151,6 +153,7 @@ function askForToken(why) {
   setToken(null);
   login.role = "";
   nav.hidden = tabs.hidden = leave.hidden = state.hidden = true;
+  showHelpFor("login");
   complain(why);
   const token = h("input", { type: "password", name: "token", required: "", autocomplete: "current-password" });
   const help = h("p", { class: "dim" }, "The server printed it at its first start. It is also in the file admin.token in the server's data folder, or in that of admin.token_file.");
@@ -171,7 +174,7 @@ async function enter() {
   } catch (error) {
     const isRefused = error instanceof ApiError && error.status === 401;
     const why = error instanceof Error ? error.message : "";
-    return askForToken(isRefused ? (hasToken() ? "This token is not valid." : "") : why);
+    return askForToken(isRefused ? (hasToken() ? "This admin token is not valid." : "") : why);
   }
   [nav.hidden, state.hidden, leave.hidden] = [false, false, !hasToken()];
   entered.abort();

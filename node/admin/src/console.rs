@@ -8,13 +8,16 @@ use axum::routing::get;
 /// Files of `node/console`: their names and content.
 macro_rules! files {
     ($($name:literal)*) => {
-        &[$(($name, include_str!(concat!("../../console/", $name)))),*]
+        &[$(($name, include_bytes!(concat!("../../console/", $name)))),*]
     };
 }
 
-const INDEX: &str = include_str!("../../console/index.html");
+const INDEX: &[u8] = include_bytes!("../../console/index.html");
 
-const FILES: &[(&str, &str)] = files![
+/// The pages and images of the manual, from `build.rs`. So the console has help for its own version, also without the internet.
+const MANUAL: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/manual.rs"));
+
+const FILES: &[(&str, &[u8])] = files![
     "api.js"
     "apps.js"
     "audience.js"
@@ -30,10 +33,12 @@ const FILES: &[(&str, &str)] = files![
     "forms.js"
     "graph.css"
     "graph.js"
+    "help.js"
     "icon.svg"
     "jobs.js"
     "keys.js"
     "main.js"
+    "manual.css"
     "map.js"
     "overview.js"
     "poster.js"
@@ -50,6 +55,7 @@ fn content_type(name: &str) -> &'static str {
     match name.rsplit('.').next() {
         Some("js") => "text/javascript",
         Some("css") => "text/css",
+        Some("png") => "image/png",
         Some("svg") => "image/svg+xml",
         _ => "text/html; charset=utf-8",
     }
@@ -62,7 +68,7 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; c
 /// The routes below `prefix`, which does not end with a slash.
 pub(super) fn routes(prefix: &str) -> Router {
     let mut router = Router::new();
-    for &(name, content) in [("", INDEX)].iter().chain(FILES) {
+    for &(name, content) in [("", INDEX)].iter().chain(FILES).chain(MANUAL) {
         let headers = [
             (header::CONTENT_TYPE, content_type(name)),
             (header::CONTENT_SECURITY_POLICY, POLICY),

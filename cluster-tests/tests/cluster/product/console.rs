@@ -51,7 +51,7 @@ mod needs_system {
             const logIn = async (token) => {{ await page.getByLabel("Admin token").fill(token); await press("Log in"); }};
             await page.goto("http://{admin}/#/keys");
             await logIn("wrong");
-            await sees(page, "This token is not valid");
+            await sees(page, "This admin token is not valid");
             check(!(await page.locator("nav").first().isVisible()), "pages are offered without a token");
             await shoot("login");
             await logIn("{TOKEN}");
@@ -137,6 +137,50 @@ mod needs_system {
         assert_eq!(len(&api.must("GET /recordings")["recordings"]), 0);
         let keys = &api.must("GET /keys")["keys"];
         assert!(len(keys) == 1 && keys[0]["name"] == "amy", "{keys}");
+    }
+
+    #[test]
+    fn each_view_links_to_its_page_of_the_manual_and_all_links_there_work() {
+        let site = Site::start(1, 1);
+        let admin = site.edges[0].addr;
+        site.edges[0].must(r#"POST /channels {"name":"choir"}"#);
+        let script = format!(
+            r##"{SHARED}
+            const help = page.getByRole("link", {{ name: "Help", exact: true }});
+            await page.goto("http://{admin}/");
+            await page.getByLabel("Admin token").fill("{TOKEN}");
+            const links = new Set([await help.evaluate((it) => it.href)]);
+            await page.getByRole("button", {{ name: "Log in" }}).click();
+            await sees(page, "New channel");
+            const cluster = await page.locator("#cluster a").evaluateAll((all) => all.map((it) => it.hash));
+            for (const view of ["#/channels", "#/channels/choir", "#/channels/choir/past", "#/channels/choir/settings", "#/problems", ...cluster]) {{
+                await page.evaluate((view) => view === location.hash || new Promise((done) => {{ onhashchange = done; location.hash = view; }}), view);
+                links.add(await help.evaluate((it) => it.href));
+            }}
+            check(links.size === 13 && ![...links].some((it) => it.includes("README")), [...links].join());
+            const [manual] = await Promise.all([context.waitForEvent("page"), help.click()]);
+            await sees(manual.locator("h1"), "Share state between clients");
+            const {{ pages, broken }} = await manual.evaluate(async (start) => {{
+                const [links, pages, broken] = [new Set(start), new Map(), []];
+                for (const link of links) {{
+                    const [url, anchor] = link.split("#");
+                    if (!pages.has(url)) {{
+                        const answer = await fetch(url);
+                        pages.set(url, answer.ok && new DOMParser().parseFromString(url.endsWith(".md") ? await answer.text() : "", "text/html"));
+                        for (const it of pages.get(url) ? pages.get(url).querySelectorAll("[href], [src]") : []) {{
+                            const target = new URL(it.getAttribute("href") ?? it.getAttribute("src"), url);
+                            if (target.origin === location.origin) links.add(target.href);
+                        }}
+                    }}
+                    if (!pages.get(url) || (anchor && !pages.get(url).getElementById(anchor))) broken.push(link);
+                }}
+                return {{ pages: pages.size, broken }};
+            }}, [...links]);
+            check(pages > 45 && broken.length === 0 && faults.length === 0, `${{pages}} pages, ${{broken}} ${{faults}}`);
+            await page.goto("http://{admin}/docs/README.md");
+            await shoot("manual");"##
+        );
+        browse(&script).wait(PLAYER).well("the operator");
     }
 
     #[test]
