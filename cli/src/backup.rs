@@ -33,7 +33,7 @@ use crate::columns::text;
 use crate::operate::Admin;
 use cli_exit::{self as exit, Failure};
 
-/// Write an archive of a running server or cluster: keys, objects, rules, applications and recordings.
+/// Write an archive of a running server or cluster: keys, objects, job rules, applications and recordings.
 #[derive(Clone, Debug, clap::Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Flags {

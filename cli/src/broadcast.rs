@@ -40,7 +40,7 @@ pub(crate) enum Command {
     Visibility {
         #[command(flatten)]
         broadcast: Named,
-        /// public, private for viewers with a link of the channel, or hidden for operators only.
+        /// public, private for viewers with a share link of the channel, or hidden for operators only.
         #[arg(value_parser = visibility)]
         visibility: Visibility,
     },

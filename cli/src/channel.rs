@@ -51,7 +51,7 @@ pub(crate) enum Command {
         #[arg(long)]
         off: bool,
     },
-    /// Delete a channel with its key, links, poster, rules and chats.
+    /// Delete a channel with its stream key, share links, poster, jobs and chats.
     #[command(after_help = "\
         If the channel keeps recordings longer than record.max_age, use --delete-recording, or first set --keep default.")]
     Delete {
@@ -72,10 +72,10 @@ pub(crate) enum Command {
     /// Set, save or remove the poster.
     #[command(subcommand)]
     Poster(Poster),
-    /// Set, save or remove the picture that `fallback set --picture` shows.
+    /// Set, save or remove the image that `fallback set --picture` shows.
     #[command(subcommand)]
     Picture(Poster),
-    /// Issue and revoke the links with which viewers open a private channel.
+    /// Issue and revoke the share links with which viewers open a private channel.
     #[command(subcommand)]
     Link(Link),
     /// Print a URL with which you can watch for 6 hours, also if the channel is private.
@@ -126,26 +126,26 @@ pub(crate) struct Change {
     /// Text in place of the video while nobody broadcasts.
     #[arg(long, value_name = "TEXT")]
     off_air_text: Option<String>,
-    /// Only viewers with a link may watch.
+    /// Only viewers with a share link may watch.
     #[arg(long)]
     private: bool,
-    /// Viewers need no link.
+    /// Viewers need no share link.
     #[arg(long, conflicts_with = "private")]
     public: bool,
-    /// Also make its past private broadcasts public. Otherwise they still need a link. Refused for more than about 2,000 broadcasts.
+    /// Also make its past private broadcasts public. Otherwise they still need a share link. Refused for more than about 2,000 broadcasts.
     #[arg(long, conflicts_with = "private")]
     open_broadcasts: bool,
     /// While it is private, also admit viewers with a token of your site.
     #[arg(long)]
     admit_tokens: bool,
-    /// While it is private, admit only viewers with a link.
+    /// While it is private, admit only viewers with a share link.
     #[arg(long, conflicts_with = "admit_tokens")]
     no_admit_tokens: bool,
-    /// Let a CDN serve viewers with a link or a token, too. A revoked viewer can then watch for two more minutes. The CDN sees the
+    /// Let a CDN serve viewers with a share link or a token, too. A revoked viewer can then watch for two more minutes. The CDN sees the
     /// media. Viewers with a quota, a preview, another player or iOS before 17.1 still use the edges.
     #[arg(long)]
     allow_cdn: bool,
-    /// Serve viewers with a link or a token only from the edges.
+    /// Serve viewers with a share link or a token only from the edges.
     #[arg(long, conflicts_with = "allow_cdn")]
     no_cdn: bool,
     /// Its page plays by WebRTC, well under a second behind the encoder.
@@ -166,7 +166,7 @@ pub(crate) struct Change {
     /// Turn the chat off. Past chats stay.
     #[arg(long, conflicts_with = "chat")]
     no_chat: bool,
-    /// Only viewers with a link or a token may write and vote.
+    /// Only viewers with a share link or a token may write and vote.
     #[arg(long)]
     chat_invited_only: bool,
     /// Every viewer may write and vote.

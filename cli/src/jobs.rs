@@ -19,13 +19,13 @@ use cli_exit::{self as exit, Failure};
 /// The commands of one kind of rule. `A` has the arguments of `add`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command<A: clap::Args> {
-    /// Add a rule, or replace the one with its name. Prints the name.
+    /// Add a job rule, or replace the one with its name. Prints the name.
     Add(Add<A>),
-    /// List these rules with their jobs.
+    /// List these job rules with their jobs.
     List(Flags),
-    /// Make the jobs of a rule connect again at once.
+    /// Make the jobs of a job rule connect again at once.
     Restart(Named),
-    /// Remove a rule, and end its jobs.
+    /// Remove a job rule, and end its jobs.
     Remove(Named),
 }
 
@@ -34,16 +34,16 @@ pub(crate) enum Command<A: clap::Args> {
 pub(crate) enum Pushes {
     #[command(flatten)]
     Rule(Command<Push>),
-    /// Start a push that is paused after a restore.
+    /// Start a restream that is paused after a restore.
     Start(Start),
 }
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Start {
-    /// Name of the rule.
+    /// Name of the job rule.
     #[arg(required_unless_present = "all")]
     name: Option<String>,
-    /// Start all paused pushes.
+    /// Start all paused restreams.
     #[arg(long, conflicts_with = "name")]
     all: bool,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(crate) struct Add<A: clap::Args> {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Named {
-    /// Name of the rule.
+    /// Name of the job rule.
     name: String,
     #[command(flatten)]
     admin: Admin,
@@ -78,13 +78,13 @@ pub(crate) struct Push {
     /// File with the stream key, for a URL without one.
     #[arg(long, value_name = "FILE")]
     key_file: Option<PathBuf>,
-    /// Send this rendition, such as 720p, instead of the source.
+    /// Send this quality, such as 720p, instead of the encoder's video.
     #[arg(long, value_name = "NAME")]
     rendition: Option<String>,
     /// Do not replace missing audio with silence.
     #[arg(long)]
     no_silence: bool,
-    /// File with the authorities for rtmps, in PEM. The rule keeps its content.
+    /// File with the authorities for rtmps, in PEM. The job rule keeps the file's content.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Allow a host that is not in jobs.hosts. Only selvage serve accepts that by default.
@@ -96,7 +96,7 @@ pub(crate) struct Push {
 pub(crate) struct Pull {
     /// RTMP, RTSP, HLS or SRT; - reads it from standard input, which keeps it out of the process list.
     url: String,
-    /// Pull only while the stream has viewers.
+    /// Fetch only while the stream has viewers.
     #[arg(long)]
     on_demand: bool,
     /// Do not convert the audio of RTSP, HLS and SRT to AAC.
@@ -105,13 +105,13 @@ pub(crate) struct Pull {
     /// Publish the stream without the source's audio.
     #[arg(long, conflicts_with = "copy_audio")]
     drop_audio: bool,
-    /// Take this variant of an HLS source, such as 720p, instead of the best one.
+    /// Take this quality of an HLS source, such as 720p, instead of the best one.
     #[arg(long, value_name = "NAME")]
     variant: Option<String>,
-    /// A source that is tried if those before it fail; - reads the next line of standard input. May be repeated.
+    /// A spare URL that is tried if those before it fail; - reads the next line of standard input. May be repeated.
     #[arg(long, value_name = "URL")]
     fallback: Vec<String>,
-    /// File with the authorities for rtmps and https, in PEM. The rule keeps its content.
+    /// File with the authorities for rtmps and https, in PEM. The job rule keeps the file's content.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
     /// Priority among the sources of the stream, from 1 (the main one) to 9.
@@ -127,7 +127,7 @@ pub(crate) struct Transcode {
     /// Only convert audio that HLS cannot carry.
     #[arg(long)]
     audio_only: bool,
-    /// Renditions instead of the default ones, such as 720:3M,low=360:800k.
+    /// Qualities instead of the default ones, such as 720:3M,low=360:800k.
     #[arg(long, value_name = "[NAME=]HEIGHT:BITRATE", value_delimiter = ',', value_parser = rung, conflicts_with = "audio_only")]
     ladder: Vec<NewRung>,
     /// The languages of the audio tracks, such as en,pt-BR.
@@ -143,7 +143,7 @@ pub(crate) struct Fallback {
     /// Show the PNG, JPEG or WebP file with this name in the server's folder jobs.images.
     #[arg(long, value_name = "NAME", group = "content")]
     image: Option<String>,
-    /// Show the picture of the stream's channel, or else its poster.
+    /// Show the image that was uploaded for the stream's channel, or else the channel's poster.
     #[arg(long, group = "content")]
     picture: bool,
     /// Show this live stream.

@@ -109,7 +109,7 @@ enum Command {
     /// Keep streams on air with a file, an image or another stream while no encoder sends.
     #[command(subcommand)]
     Fallback(jobs::Command<jobs::Fallback>),
-    /// List all pushes, pulls, transcodes and fallbacks, with their states and last errors.
+    /// List all jobs for restreams, sources, qualities and fallbacks, with their states and last errors.
     Jobs(inspect::Flags),
     Trace(operate::Trace),
     Publish(publish::Flags),

@@ -108,7 +108,7 @@ pub(crate) struct Drain {
     /// For a preStop hook: `selvage probe serving` keeps succeeding, as it does after SIGTERM.
     #[arg(long)]
     terminating: bool,
-    /// Do not wait for the end of broadcasts, or end that wait. Encoders are disconnected, and pushes connect again.
+    /// Do not wait for the end of broadcasts, or end that wait. Encoders are disconnected, and restreams connect again.
     #[arg(long)]
     now: bool,
 }

@@ -18,7 +18,7 @@ use crate::operate::{Admin, Answer, Listed};
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
 
-/// Record streams; list, import, export and delete recordings; name and hide their sessions.
+/// Record streams; list, import, export and delete recordings; name and hide their broadcasts.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the recordings of all origins.
@@ -43,7 +43,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// End the session that is being recorded. The stream stays live, and later broadcasts are recorded as before.
+    /// End the broadcast that is being recorded. The stream stays live, and later broadcasts are recorded as before.
     #[command(
         after_help = "The stop also holds after a reconnect, for a backup encoder and after a restart."
     )]
@@ -53,14 +53,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// List the sessions of a recording.
+    /// List the broadcasts of a recording.
     Sessions {
         /// Stream, such as live/a.
         stream: String,
         #[command(flatten)]
         admin: Admin,
     },
-    /// Give a session a title.
+    /// Give a broadcast a title.
     Name {
         #[command(flatten)]
         session: Named,
@@ -69,14 +69,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Hide a session from viewers.
+    /// Hide a broadcast from viewers.
     Hide {
         #[command(flatten)]
         session: Named,
         #[command(flatten)]
         admin: Admin,
     },
-    /// Let viewers play a hidden session again.
+    /// Let viewers play a hidden broadcast again.
     Unhide {
         #[command(flatten)]
         session: Named,
@@ -102,7 +102,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Make an MP4 or FLV file of a recording, of one session, or of a part of either.
+    /// Make an MP4 or FLV file of a recording, of one broadcast, or of a part of either.
     #[command(after_help = "\
         If segments are missing, the command writes the rest and exits with 1. If MP4 needs several files, they are named `a.mp4`, \
         `a-2.mp4` and so on.")]
@@ -113,7 +113,7 @@ pub(crate) enum Command {
         file: PathBuf,
         #[command(flatten)]
         only: Only,
-        /// Begin with the last key frame up to this time of the recording or session, such as 90 or 1:30.
+        /// Begin with the last key frame up to this time of the recording or broadcast, such as 90 or 1:30.
         #[arg(long, value_name = "TIME", value_parser = sessions::time)]
         from: Option<u64>,
         /// End at this time.
@@ -122,7 +122,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Delete a recording, or one session. If a recording is deleted while its stream is live, a new recording begins.
+    /// Delete a recording, or one of its broadcasts. If a recording is deleted while its stream is live, a new recording begins.
     Delete {
         /// Stream, such as live/a.
         stream: String,

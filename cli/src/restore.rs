@@ -58,7 +58,7 @@ pub(crate) struct Flags {
 const HELP: &str = "\
 No server needs to run. No data is replaced: the folder must be new or empty.
 A bucket is reached with the AWS_ variables.
-Restored pushes are paused until `selvage push start`. Pulls, transcodes and the pushes of a configuration file are not paused.
+Restored restreams are paused until `selvage push start`. Sources, qualities and the restreams of a configuration file are not paused.
 A backup of one server can become a cluster, and the reverse.
 Recordings that are newer than the backup are kept if the bucket or the folder `recordings` still has them.";
 

@@ -53,7 +53,7 @@ function item(rule, { title, detail, idle = "Standing by" }, ...controls) {
       mark,
       detail && h("small", {}, detail),
       error && h("small", { class: "bad" }, error),
-      !rule.own && h("small", {}, "The server's rule ", h("a", { href: "#/jobs" }, rule.name), " applies."),
+      !rule.own && h("small", {}, "The server's job rule ", h("a", { href: "#/jobs" }, rule.name), " applies."),
     ),
     row(
       rule.own && (rule.paused ? action("Start", restart) : error && action("Try again", restart)),
@@ -203,7 +203,7 @@ export function qualities(name) {
 /** @param {string} name */
 export function fallback(name) {
   const target = `/channels/${name}/fallback`;
-  const kind = select([["", "A gray image"], ["picture", "A picture or the poster"], ["stream", "Another live stream"], ["file", "A recording or VOD file"], ["image", "An image file on the server"]]);
+  const kind = select([["", "A gray image"], ["picture", "An uploaded image or the poster"], ["stream", "Another live stream"], ["file", "A recording or VOD file"], ["image", "An image file on the server"]]);
   /** @type {Record<string, string>} */
   const hints = { stream: "Such as live/studio.", file: "Such as vod/break. It plays in a loop.", image: "A file in the folder jobs.images, such as break.png." };
   const [source, hint, afterEnd] = [literal(), h("span"), checkbox("Also after Stop Streaming")];
@@ -211,7 +211,7 @@ export function fallback(name) {
   const lasts = select([...FALLBACK_SECONDS.map((it) => [String(it), span(it)]), ["", "Until the encoder returns"]]);
   lasts.options[FALLBACK_SECONDS.indexOf(600)].defaultSelected = true;
   const file = posterInput();
-  const fileField = field("Picture", file, "Without a file, the fallback shows the last uploaded picture, or else the poster.");
+  const fileField = field("Image", file, "Without a file, the fallback shows the last uploaded image, or else the poster.");
   const set = async () => {
     const [chosen] = kind.value === "picture" ? (file.files ?? []) : [];
     if (chosen) {
@@ -231,7 +231,7 @@ export function fallback(name) {
   adapt();
   const text = "If the encoder fails, a fallback keeps viewers and destinations connected.";
   const about = { title: "Fallback", text, kind: "fallback", target, adding, question: "Remove the fallback?" };
-  const own = (/** @type {Json} */ rule, /** @type {Json} */ channel) => (!rule.picture ? "A gray image" : channel.picture ? "The uploaded picture" : "The poster");
+  const own = (/** @type {Json} */ rule, /** @type {Json} */ channel) => (!rule.picture ? "A gray image" : channel.picture ? "The uploaded image" : "The poster");
   return single(about, (rule, channel) => ({
     title: rule.file ?? rule.image ?? rule.stream ?? (rule.own ? own(rule, channel) : (rule.target ?? "Fallback")),
     image: Boolean(rule.picture) && posterImage(channel, channel.picture ? "picture" : "poster"),

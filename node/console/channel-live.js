@@ -44,7 +44,7 @@ function describe(channel) {
     const next = channel.camera ? "The broadcast begins when the camera sends." : h("span", {}, "The broadcast begins when the encoder sends. See the ", settings, ".");
     return ["Off air", next, rehearse, soon];
   }
-  const title = { fallback: "The fallback is on air", backup: "The backup is on air" }[String(channel.source)];
+  const title = { fallback: "The fallback is on air", backup: "The backup encoder is on air" }[String(channel.source)];
   return [title ?? `Live for ${duration(channel.broadcast_seconds ?? channel.on_air.seconds)}`, count(channel.viewers, "viewer"), end("broadcast")];
 }
 
@@ -91,7 +91,7 @@ function sources() {
     ];
     show(list, h("ul", { class: "items" }, ...items), live && h("a", { href: `#/streams/${encodeURIComponent(channel.stream)}` }, "Details"));
   };
-  return { element: card("Sources", list), update };
+  return { element: card("Inputs", list), update };
 }
 
 /** @returns {Part} */

@@ -44,7 +44,7 @@ export function sharing(name, urls) {
       "li",
       {},
       h("div", {}, h("strong", {}, h("bdi", {}, title)), " ", it.moderator && badge("good", "Moderator"), it.expired && badge("dim", "Expired"), h("small", {}, until)),
-      it.expired ? action("Remove", revoke) : action("Revoke", revoke, `Revoke the link for ${title}? Whoever needs it to watch is disconnected.`),
+      it.expired ? action("Remove", revoke) : action("Revoke", revoke, `Revoke the share link for ${title}? Whoever needs it to watch is disconnected.`),
     );
   };
   const update = (/** @type {Json} */ channel) => {
@@ -60,13 +60,13 @@ export function sharing(name, urls) {
       status,
       h("p", {}, h("strong", {}, channel.private ? "Private. " : "Public. "), meaning),
       !channel.private && addresses(url),
-      channel.private && channel.allow_cdn && h("p", {}, "A CDN may serve its viewers, so a revoked link works for up to two more minutes."),
+      channel.private && channel.allow_cdn && h("p", {}, "A CDN may serve its viewers, so a revoked share link works for up to two more minutes."),
       row(toggle, channel.private && action(channel.allow_cdn ? "Do not use a CDN" : "Allow a CDN", allowCdn), !channel.private && h("a", { href: url, target: "_blank" }, "Open the viewers' page")),
     );
     /** @type {Json[]} */
     const links = channel.links;
     const shown = links.some((it) => it.id === made?.id && !it.expired) && made;
-    const advice = h("p", {}, h("strong", {}, "Copy this link now, and send it to your viewers."), " It is not shown again.");
+    const advice = h("p", {}, h("strong", {}, "Copy this share link now, and send it to your viewers."), " It is not shown again.");
     show(fresh, shown && h("div", { class: "hint good secret" }, advice, addresses(`${urls.web}${shown.page}`)));
     show(list, links.length > 0 && h("h3", {}, "Share links"), links.length > 0 && h("ul", { class: "items" }, ...links.map(item)));
     creating.hidden = !channel.private && !(channel.chat && channel.chat_invited_only);

@@ -53,7 +53,7 @@ function newChannel() {
     remembered.set(NEW_KEY, { channel: made.name, key: made.key ?? undefined });
     location.hash = `#/channels/${made.name}/settings`;
   };
-  const fields = [field("Title", title, "Viewers see it."), field("Short name", name, "It becomes part of the link."), field("Who can watch", who)];
+  const fields = [field("Title", title, "Viewers see it."), field("Short name", name, "It becomes part of the viewers' URL."), field("Who can watch", who)];
   return card("New channel", form("Create channel", create, h("div", { class: "fields" }, ...fields)));
 }
 

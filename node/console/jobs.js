@@ -27,7 +27,7 @@ export async function addRule(target, rule) {
 }
 
 function form() {
-  const kinds = [["push", "Push to"], ["pull", "Pull from"], ["renditions", "Transcode"]];
+  const kinds = [["push", "Restream to"], ["pull", "Fetch from"], ["renditions", "Make qualities"]];
   const kind = h("select", { name: "kind" }, ...kinds.map(([value, text]) => h("option", { value }, text)));
   const streams = h("input", { name: "streams", required: "", placeholder: "live/a", autocomplete: "off" });
   const url = h("input", { name: "url", type: "password", placeholder: "rtmps://HOST/APP/KEY", autocomplete: "off" });
@@ -90,11 +90,11 @@ function rows(rule) {
 export function jobTable(rules, stream) {
   const heads = ["Name", "Kind", "Stream", "Target", "State", "Edge", "Media", "Last error", ""];
   if (stream === undefined) {
-    return table(heads, rules.flatMap(rows), "No stream is pushed, pulled or transcoded.");
+    return table(heads, rules.flatMap(rows), "No stream has a job.");
   }
   const narrowed = rules.map((rule) => /** @type {Json} */ ({ ...rule, jobs: rule.jobs.filter((/** @type {Json} */ it) => it.stream === stream) }));
   const own = narrowed.filter((rule) => rule.jobs.length > 0 || rule.streams === stream);
-  return table(heads, own.flatMap(rows), "This stream is not pushed, pulled or transcoded.");
+  return table(heads, own.flatMap(rows), "This stream has no jobs.");
 }
 
 /** @returns {import("./view.js").Page} */

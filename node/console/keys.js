@@ -29,7 +29,7 @@ async function welcome(key, secret) {
 function form(issue) {
   const name = h("input", { name: "name", required: "", placeholder: "amy", autocomplete: "off" });
   const stream = h("input", { name: "stream", placeholder: "live/amy", autocomplete: "off" });
-  const uses = [["publish", "publish"], ["play", "watch (where a rule keeps others out)"], ["read,write", "use shared objects"]];
+  const uses = [["publish", "publish"], ["play", "watch (where an access rule keeps others out)"], ["read,write", "use shared objects"]];
   const may = h("select", { name: "may" }, ...uses.map(([value, text]) => h("option", { value }, text)));
   const labels = [h("label", {}, "Name", name), h("label", {}, "Allows to", may), h("label", {}, "Stream or object (empty: all)", stream)];
   const element = h("form", { class: "row" }, ...labels, h("button", { class: "primary" }, "Create key"));

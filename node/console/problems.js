@@ -65,7 +65,7 @@ function remedy({ code, subject: { name, stream } }) {
     case "job_stalled":
       return action("Try again", restart);
     case "push_paused":
-      return action("Start", restart, `Start ${name}? Make sure that the server of the backup no longer sends to this destination.`);
+      return action("Start", restart, `Start ${name}? Make sure that the server that made the backup no longer sends to this destination.`);
     case "recording_off":
       return action("Record", () => call("POST", `/recordings/${encodeURIComponent(stream)}`, { record: true }));
     default:

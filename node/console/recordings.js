@@ -55,7 +55,7 @@ function changing(name, session) {
   return [
     action("Name", rename),
     session.private && !session.hidden && action("Open to all", () => call("POST", target.replace("/sessions/", "/broadcasts/"), { visibility: "public" }),
-      `Let viewers without a link play ${session.title ?? session.id} of ${date(session.began)} whenever the channel is public?`),
+      `Let viewers without a share link play ${session.title ?? session.id} of ${date(session.began)} whenever the channel is public?`),
     action(session.hidden ? "Unhide" : "Hide", () => call("POST", target, { hidden: !session.hidden })),
     action("Delete", () => call("DELETE", target), `Delete the broadcast ${session.title ?? session.id} of ${date(session.began)}? This cannot be undone.`),
   ];

@@ -83,7 +83,7 @@ export function addressHint({ web, encoders, isGuessed }) {
     [web, "viewers", "http.public_url", "edge.config.http.public_url"],
   ].filter(([url]) => PLACEHOLDER.test(url));
   if (unknown.length > 0) {
-    const advice = unknown.flatMap(([, who, key, value]) => [`The address for ${who} (HOST) is not known. Set `, h("code", {}, key), "; in the Helm chart, ", h("code", {}, value), ". "]);
+    const advice = unknown.flatMap(([, who, key, value]) => [`The host name for ${who} (HOST) is not known. Set `, h("code", {}, key), "; in the Helm chart, ", h("code", {}, value), ". "]);
     return h("p", { class: "hint" }, ...advice);
   }
   const host = new URL(web).hostname;

@@ -48,7 +48,7 @@ export function streamTable(answer) {
 function clientTable(answer) {
   const cells = (/** @type {Json} */ it) => [
     it.address,
-    it.plays_recording ? "viewer of the recording" : it.standby ? "publisher on standby" : it.role,
+    it.plays_recording ? "viewer of the recording" : it.standby ? "backup encoder" : it.role,
     link(it.plays_recording ? "recordings" : "streams", it.stream),
     it.srt ? h("span", {}, it.protocol, h("br"), h("small", { class: "dim" }, network(it.srt))) : it.protocol,
     it.key ?? it.sub,
@@ -90,7 +90,7 @@ function encoder(name, live) {
   const interval = live.video?.key_frame_interval_ms;
   const protocols = Object.entries(live.viewers_by_protocol).map(([protocol, number]) => `${number} ${protocol}`);
   const from = live.publisher;
-  const verdict = from ? h("p", { class: "good" }, "The encoder works well.") : h("p", { class: "dim" }, "The publisher's edge reports no figures.");
+  const verdict = from ? h("p", { class: "good" }, "The encoder works well.") : h("p", { class: "dim" }, "The publisher's edge reports no statistics.");
   return [
     ...(warnings.length > 0 ? warnings.map((it) => h("p", { class: "warn" }, it.message)) : [verdict]),
     facts([
@@ -157,7 +157,7 @@ export async function stream(name) {
       live && standIn(live),
       live?.recording && badge("bad", "Recording"),
       live && (live.recording ? stopping(name) : action("Record", record(true))),
-      live && action("Never record", record(false), `Record neither this nor any later publish of ${name}, until you press Record?`),
+      live && action("Never record", record(false), `Record neither this nor any later broadcast of ${name}, until you press Record?`),
       live && action("Disconnect publisher", () => call("POST", "/kicks", { stream: name }), `Disconnect the publisher of ${name}?`),
     );
     show(figures, ...encoder(name, live));

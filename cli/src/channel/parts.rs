@@ -42,7 +42,7 @@ pub(crate) enum Poster {
 
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Link {
-    /// Issue a link, and print it. It is not shown again.
+    /// Issue a share link, and print it. It is not shown again.
     New {
         #[command(flatten)]
         channel: Named,
@@ -52,17 +52,17 @@ pub(crate) enum Link {
         /// How long it is valid [default: until it is revoked].
         #[arg(long = "for", value_name = "TIME", value_parser = time)]
         time: Option<Duration>,
-        /// The link's holder also moderates the chat.
+        /// The share link's holder also moderates the chat.
         #[arg(long)]
         moderator: bool,
     },
-    /// List the links.
+    /// List the share links.
     List(Named),
-    /// Revoke a link: its viewers are disconnected.
+    /// Revoke a share link: its viewers are disconnected.
     Revoke {
         #[command(flatten)]
         channel: Named,
-        /// ID of the link, as `link list` shows it.
+        /// ID of the share link, as `link list` shows it.
         id: String,
     },
 }
@@ -100,14 +100,14 @@ pub(crate) struct Chosen {
 /// The commands about a rule of which a channel has at most one. `A` has the arguments of `set`.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum One<A: clap::Args> {
-    /// Set this rule of the channel, or replace the previous one.
+    /// Add this setting to the channel, or replace the previous one.
     Set {
         #[command(flatten)]
         channel: Named,
         #[command(flatten)]
         rule: A,
     },
-    /// Remove this rule of the channel.
+    /// Remove this setting from the channel.
     Remove(Named),
 }
 

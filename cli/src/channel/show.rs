@@ -69,12 +69,12 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
         add("Tokens", "those of your site open it, too".to_owned());
     }
     if settings.allow_cdn {
-        let meaning = "may serve viewers with a link, if the edges have http.cdn";
+        let meaning = "may serve viewers with a share link, if the edges have http.cdn";
         add("CDN", meaning.to_owned());
     }
     if settings.chat {
         let writers = match settings.chat_invited_only {
-            true => "viewers with a link or a token may write",
+            true => "viewers with a share link or a token may write",
             false => "every viewer may write",
         };
         add("Chat", writers.to_owned());

@@ -219,7 +219,7 @@ impl Admin {
             if tokens.len() == 0 {
                 let hint = "give --token-file the file of admin.token_file";
                 return Err(Failure::Unhealthy(format!(
-                    "the request has no valid token; {hint}"
+                    "the request has no valid admin token; {hint}"
                 )));
             }
         }

@@ -22,9 +22,9 @@ use cli_exit::Failure;
 pub(crate) struct Named {
     /// Stream, such as live/a.
     stream: String,
-    /// ID of the session, as `record sessions` lists it.
+    /// ID of the broadcast, as `record sessions` lists it.
     id: u64,
-    /// If several sessions have this ID: when the wanted one began, in seconds since 1970.
+    /// If several broadcasts have this ID: when the wanted one began, in seconds since 1970.
     #[arg(long, value_name = "SECONDS")]
     began: Option<u64>,
 }
@@ -32,10 +32,10 @@ pub(crate) struct Named {
 /// The flags of commands that are about the whole recording without them.
 #[derive(Clone, Copy, Debug, clap::Args)]
 pub(crate) struct Only {
-    /// Only the session with this ID, as `record sessions` lists it.
+    /// Only the broadcast with this ID, as `record sessions` lists it.
     #[arg(long, value_name = "ID")]
     session: Option<u64>,
-    /// If several sessions have this ID: when the wanted one began, in seconds since 1970.
+    /// If several broadcasts have this ID: when the wanted one began, in seconds since 1970.
     #[arg(long, value_name = "SECONDS", requires = "session")]
     began: Option<u64>,
 }
@@ -98,7 +98,7 @@ impl Named {
         let shows = body.hidden == Some(false);
         let answer = admin.ask(ChangeSession { id, query, body }).await?;
         let done = match shows && answer.private {
-            true => "is visible to viewers with a link",
+            true => "is visible to viewers with a share link",
             false => done,
         };
         self.print(&answer.json, done, admin)

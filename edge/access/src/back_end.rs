@@ -260,7 +260,7 @@ impl BackEnd {
             return;
         }
         let Ok(place) = inner.notices.clone().try_acquire_owned() else {
-            warn!("the back end for access takes no notices: one is dropped");
+            warn!("the authorization webhook takes no notices, so a notice is dropped");
             return;
         };
         if about == About::Recorded {
@@ -347,7 +347,7 @@ impl Inner {
             };
             let Some(pause) = pauses.next() else {
                 let host = address.host();
-                warn!(host, %failure, "the back end for access was not told about an end");
+                warn!(host, %failure, "the authorization webhook was not told about an end");
                 return;
             };
             tokio::time::sleep(*pause).await;
@@ -390,7 +390,7 @@ impl Inner {
         let mut last = self.complained.lock();
         if last.is_none_or(|last| now >= last + COMPLAIN_EVERY) {
             *last = Some(now);
-            warn!(host, %failure, "the back end for access gives no answer");
+            warn!(host, %failure, "the authorization webhook gives no answer");
         }
     }
 }

@@ -111,7 +111,7 @@ impl Refusal {
                 let how = (header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
                 (
                     ErrorCode::Unauthorized,
-                    "the request has no valid token",
+                    "the request has no valid admin token",
                     Some(how),
                 )
             }

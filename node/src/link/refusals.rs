@@ -50,9 +50,9 @@ pub(super) fn log(peer: Option<SocketAddr>, reason: &str) {
     let host = peer.map(|peer| peer.ip().to_string()).unwrap_or_default();
     let peer = peer.map(tracing::field::display);
     if is_new(host, reason) {
-        tracing::warn!(peer, reason, "refused a link");
+        tracing::warn!(peer, reason, "refused a node's connection");
     } else {
-        tracing::debug!(peer, reason, "refused a link");
+        tracing::debug!(peer, reason, "refused a node's connection");
     }
 }
 

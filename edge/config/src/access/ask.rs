@@ -187,9 +187,9 @@ impl Ask {
         for (key, url, is_known) in done {
             if url.is_some() && !is_known {
                 let expected = if self.style == Style::MediaMtx {
-                    "nothing, because back ends for MediaMTX know no such notice"
+                    "nothing, because webhooks for MediaMTX know no such notice"
                 } else {
-                    "nothing, because back ends for OvenMediaEngine know no such notice"
+                    "nothing, because webhooks for OvenMediaEngine know no such notice"
                 };
                 return Err(Invalid::new(key, "***", expected));
             }

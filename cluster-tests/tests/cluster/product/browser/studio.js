@@ -20,9 +20,9 @@ module.exports = async ({ browser, sees }, { admin, otherEdge, destination, toke
   await field("Poster").setInputFiles(image);
   await page.getByText("Set the fallback").click();
   await field("Show").selectOption("picture");
-  await field("Picture").setInputFiles(image);
+  await field("Image").setInputFiles(image);
   await press("Use this fallback");
-  await sees(card("Fallback"), "The uploaded picture");
+  await sees(card("Fallback"), "The uploaded image");
   await page.getByText("Add a destination").click();
   await field("Platform").selectOption({ label: "Another server" });
   await field("Server URL").fill(`rtmp://${destination}/app/secret`);
@@ -57,7 +57,7 @@ module.exports = async ({ browser, sees }, { admin, otherEdge, destination, toke
   const stranger = await (await browser.newContext({ locale: "en" })).newPage();
   await stranger.goto(link);
   const encoder = ffmpeg(program, "-re", "-stream_loop", "-1", "-i", clip, "-c", "copy", "-f", "flv", url);
-  await sees(card("Sources"), "rtmp from");
+  await sees(card("Inputs"), "rtmp from");
   await plays(page.frameLocator(".preview iframe"));
   await state("Rehearsal", "rehearsal");
   await sees(stranger, "Spring concert");
