@@ -82,9 +82,10 @@ function sources() {
     /** @type {Json[]} */
     const standby = (live?.standby ?? []).filter((/** @type {Json} */ it) => it.priority);
     const hasMain = channel.source === "main" || standby.some((it) => it.priority === 1);
+    const isSilent = channel.problems.some((/** @type {Json} */ it) => it.code === "no_media");
     const items = [
       !hasMain && sourceItem(nameOf(1), badge(live && !channel.starting_soon ? "bad" : "dim", "Not connected")),
-      live && !isCovered && sourceItem(nameOf(live.publisher?.priority), badge("good", "On air"), picture(live.video), scaled(live.bitrate, "bit/s"), from(live.publisher)),
+      live && !isCovered && sourceItem(nameOf(live.publisher?.priority), isSilent ? badge("bad", "Sends nothing") : badge("good", "On air"), picture(live.video), scaled(live.bitrate, "bit/s"), from(live.publisher)),
       ...standby.map((it) => sourceItem(nameOf(it.priority), badge(it.priority === 1 ? "warn" : "dim", it.priority === 1 ? "Connected, not on air" : "Standing by"), from(it))),
       isCovered && sourceItem(channel.starting_soon ? "Poster" : "Fallback", badge(channel.starting_soon ? "good" : "bad", "On air")),
       !isCovered && channel.fallback && sourceItem("Fallback", badge("dim", "Standing by")),

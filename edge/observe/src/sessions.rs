@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use fabric::v1::{self, Encoder, NodeActivity, SessionPage, Viewers};
 use model::prefetch::Footprint;
@@ -25,6 +25,9 @@ use segment::browsers::{Obstacle, Verdict};
 use tracing::info;
 
 use super::viewers::{self, HLS, HlsViewers};
+
+/// Only frames renew the rates of an encoder. After this time without a frame, its rates are reported as unknown.
+const RATES_HOLD: Duration = Duration::from_secs(5);
 
 /// The sessions that have begun, by number. Clones are the same.
 #[derive(Clone, Debug, Default)]
@@ -444,9 +447,16 @@ impl Session {
             let age = at.map_or(began.at, |it| it.max(began.at)).elapsed();
             let age_ms = u64::try_from(age.as_millis()).unwrap_or(u64::MAX);
             let skipped = skipped.iter().map(Notice::to_string).collect();
+            let is_current = age < RATES_HOLD;
             Encoder {
                 age_ms,
                 skipped,
+                bitrate: if is_current { encoder.bitrate } else { 0 },
+                frames_per_100_s: if is_current {
+                    encoder.frames_per_100_s
+                } else {
+                    0
+                },
                 ..encoder.clone()
             }
         });

@@ -279,7 +279,7 @@ impl Watch {
                 .lasted = lasted;
         };
         if is_silent {
-            let cause = "The encoder is connected, but sends nothing; check its network.";
+            let cause = "The encoder is connected, but sends nothing.";
             find(Code::NoMedia, cause, silent);
         } else {
             let tracks = [

@@ -32,7 +32,13 @@ fn doctor_has_an_exit_code_for_each_verdict() {
         1,
         "warning recording_off: recording live/rec, for ",
     );
+    scene
+        .api
+        .until("/streams/live/rec", |it| it["bitrate"].is_u64());
     camera.set(State::Silent);
+    scene
+        .api
+        .until("/streams/live/rec", |it| it["bitrate"].is_null());
     says(
         &scene,
         "doctor",
