@@ -630,8 +630,8 @@ admin:
   # Key of the Secret.
   secretKey: token
   service:
-    # Whether the Service for the console exists. Run `kubectl port-forward service/media-selvage-admin 9352 1935`, and
-    # open http://localhost:9352/; the second port is for the console's player. The console shows the placeholder HOST
+    # Whether the Service for the console exists. Run `kubectl port-forward service/media-selvage-admin 9352`, and
+    # open http://localhost:9352/. The console shows the placeholder HOST
     # in URLs until you set edge.config.http.public_url and edge.encoders.host. Links to traces lead to the forwarded
     # port of the chart's Jaeger, or to edge.config.admin.trace_url; a change of that key replaces all pools.
     enabled: true

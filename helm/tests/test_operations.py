@@ -137,7 +137,7 @@ def test_the_admin_port_is_opened_to_other_pods_only_with_a_token() -> None:
         assert {pool for pool in pools if "'admin'" in str(rules[pool])} == is_open
     assert "admin.existingSecret" in refusal(office)
     assert "admin.existingSecret" in refusal({"backup": BACKUP["backup"]})
-    assert "port-forward service/demo-selvage-admin 9352 1935" in render().notes
+    assert "port-forward service/demo-selvage-admin 9352 and open" in render().notes
 
 
 def test_a_proxy_gets_no_timeout_and_names_the_clients() -> None:

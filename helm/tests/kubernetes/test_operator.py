@@ -48,7 +48,7 @@ def test_a_typo_changes_nothing_and_the_console_is_reached_as_the_notes_say(rele
 
     (line,) = (it for it in release.helm("get", "notes", "media").stdout.splitlines() if f"{NAME}-admin" in it)
     command, console = line.strip().split(" and open ")
-    forward = clients.start("forward", *command.split())
+    forward = clients.start("forward", *command.split(), "1935")
     until("the ports are forwarded", lambda: forward.assert_running() or ":1935" in forward.out.read_text())
     assert b"<title>" in get(console)
     edges = json.loads(get(f"{console}api/v1/nodes"))["edges"]

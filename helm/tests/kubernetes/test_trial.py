@@ -108,7 +108,7 @@ def test_the_trial_leads_to_a_running_stream(release: Release, clients: Clients,
     assert re.search(r"Phase: +Succeeded", outputs) and "live/_definst_/a" in outputs, outputs
 
     asked = re.search(r"service `(.+?)` and the operation `(.+?)`,\s+and\s+enter\s+`(.+?)`\s+under \*Tags\*", PAGE)
-    parts = set(re.findall(r"^\* `([\w.]+)`", PAGE[asked.end() : PAGE.index("The operation `play`")], re.M))
+    parts = set(re.findall(r"^\* `([\w.]+)`", PAGE[asked.end() : PAGE.index("the operation `play`")], re.M))
     assert len(parts) >= 4, parts
     until(f"a trace with {parts}", lambda: [parts <= it for it in search(collector, *asked.groups())] == [True])
 

@@ -1,6 +1,6 @@
 {{- if and (include "selvage.admin" (list . "edge")) (dig "service" "enabled" true .Values.admin) -}}
 # The console. Unless admin.service.from is set, the port is on the pods' loopback, which only `kubectl port-forward` reaches.
-# The second port lets the same command forward the streams for the console's player.
+# The second port lets the same command also forward the port for viewers.
 apiVersion: v1
 kind: Service
 metadata:
