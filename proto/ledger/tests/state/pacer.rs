@@ -4,13 +4,24 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::object::{ObjectEvent, ObjectUpdate};
-use model::{AppInstance, LogIndex, ObjectKey, ObjectKind, ObjectName, Version, VhostName};
+use model::{
+    AppInstance, LogIndex, ObjectKey, ObjectKind, ObjectName, SlotName, Version, VhostName,
+};
 use selvage_ledger::LogName;
 use selvage_ledger::replica::{Output, Pace, Paced, Pacer, Position, Recipients, SubscriberId};
 
 const CLIENTS: usize = 5_000;
 
 fn message(to: &Arc<[SubscriberId]>, index: u64) -> Output {
+    update(
+        to,
+        index,
+        ObjectEvent::Send(bytes::Bytes::from_static(b"hello")),
+    )
+}
+
+fn update(to: &Arc<[SubscriberId]>, index: u64, event: ObjectEvent) -> Output {
+    let is_operation = !matches!(event, ObjectEvent::Send(_));
     let name = ObjectName::new("room").unwrap();
     let at = AppInstance::at_path(VhostName::default_vhost(), "chat").unwrap();
     Output::Update {
@@ -26,14 +37,14 @@ fn message(to: &Arc<[SubscriberId]>, index: u64) -> Output {
             name,
             kind: ObjectKind::Temporary,
             version: Version(1),
-            events: vec![ObjectEvent::Send(bytes::Bytes::from_static(b"hello"))],
+            events: vec![event],
         }),
         position: Position {
             log: LogName(1),
             index: LogIndex(index),
             ordinal: 0,
         },
-        is_operation: false,
+        is_operation,
     }
 }
 
@@ -72,4 +83,34 @@ fn a_large_room_is_served_in_small_groups_and_each_client_has_each_message_in_ti
     }
     assert!(received.iter().all(|own| *own == sent));
     assert_eq!(pacer.deadline(), None);
+}
+
+#[test]
+#[expect(clippy::disallowed_methods, reason = "any instant is a start")]
+fn a_new_subscriber_gets_nothing_of_a_batch_whose_group_was_empty_meanwhile() {
+    let pace = Pace {
+        crowd: 2,
+        group: 1,
+        ..Pace::default()
+    };
+    let (mut pacer, now) = (Pacer::new(pace), Instant::now());
+    let removal = |slot| ObjectEvent::Remove {
+        slot: SlotName::new(slot).unwrap(),
+    };
+    // Subscribers 1 and 3 belong to one group, which misses the third update.
+    let steps: [(&[u64], _); 4] = [(&[0, 1], "a"), (&[0, 1], "b"), (&[0], "c"), (&[0, 3], "d")];
+    for (index, (to, slot)) in (0..).zip(steps) {
+        let to = to.iter().copied().map(SubscriberId).collect();
+        pacer.handle_output(update(&to, index, removal(slot)), now);
+    }
+    pacer.handle_timeout(now + pace.longest);
+    let mut received = Vec::new();
+    while let Some(paced) = pacer.poll_output() {
+        if let Paced::Batch(batch) = paced
+            && batch.to.contains(&SubscriberId(3))
+        {
+            received.extend(batch.update.events);
+        }
+    }
+    assert_eq!(received, [removal("d")]);
 }
