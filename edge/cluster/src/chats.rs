@@ -11,11 +11,11 @@ use bytes::Bytes;
 use chat::{ChatId, Command, Part, Refusal, Room, Writer};
 use ledger::replica::{CallId, Operated, Subscriber, SubscriberId};
 use ledger::room::{Action, Operation};
-use model::object::{ObjectAsk, ObjectEvent, ObjectUpdate};
-use model::{ObjectKind, Policy, SessionId, Version};
+use model::object::{ObjectEvent, ObjectUpdate};
+use model::{ObjectKind, Policy, SessionId};
 use node::budget::{Budget, Need, Payer, Permit};
 use parking_lot::Mutex;
-use session::object::{ObjectAccess, ObjectRequest};
+use session::object::ObjectRequest;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
@@ -295,17 +295,7 @@ impl Chat {
 
     fn subscription(&self, part: Part) -> Request {
         let key = self.id.key(part);
-        let request = ObjectRequest {
-            name: key.name.clone(),
-            kind: ObjectKind::Persistent,
-            version: Version(0),
-            access: ObjectAccess {
-                read: true,
-                write: false,
-            },
-            asks: vec![ObjectAsk::Use],
-            follow: None,
-        };
+        let request = ObjectRequest::to_read(key.name.clone(), ObjectKind::Persistent);
         Request::Object {
             by: self.subscriber,
             key,

@@ -20,7 +20,7 @@ pub enum BroadcastRequest {
     List(Page),
     /// One of them.
     Get(Which),
-    /// Its chat and polls.
+    /// The chat and the polls of one broadcast.
     Chat(Which),
     /// Changes the title or the visibility.
     Change(Which, Edit),

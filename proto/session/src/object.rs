@@ -52,6 +52,24 @@ pub struct ObjectRequest {
     pub follow: Option<Follow>,
 }
 
+impl ObjectRequest {
+    /// A subscription that the server makes by itself: read-only, and from the object's whole state on.
+    #[must_use]
+    pub fn to_read(name: ObjectName, kind: ObjectKind) -> Self {
+        Self {
+            name,
+            kind,
+            version: Version(0),
+            access: ObjectAccess {
+                read: true,
+                write: false,
+            },
+            asks: vec![ObjectAsk::Use],
+            follow: None,
+        }
+    }
+}
+
 /// What a client may do with an object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObjectAccess {

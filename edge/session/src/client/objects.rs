@@ -16,8 +16,8 @@ use amf::Value;
 use bytes::Bytes;
 use ledger::replica::{Access, CallId, Subscriber, SubscriberId};
 use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
-use model::{AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SessionId, Version};
-use session::object::{Collapse, ObjectAccess, ObjectRequest, Position, Pressure, Progress};
+use model::{AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SessionId};
+use session::object::{Collapse, ObjectRequest, Position, Pressure, Progress};
 use session::{Connect, Reply, RequestId};
 use tracing::info;
 
@@ -485,17 +485,7 @@ impl State {
         let Some(at) = self.objects.at.clone() else {
             return;
         };
-        let request = ObjectRequest {
-            name: name.clone(),
-            kind,
-            version: Version(0),
-            access: ObjectAccess {
-                read: true,
-                write: false,
-            },
-            asks: vec![ObjectAsk::Use],
-            follow: None,
-        };
+        let request = ObjectRequest::to_read(name.clone(), kind);
         own.context.replica.send(Request::Object {
             by: self.subscriber(own),
             key: ObjectKey { at, name },
