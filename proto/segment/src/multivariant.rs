@@ -202,7 +202,10 @@ impl Packager {
             .map(|it| (it.size, it.look()));
         Some(Description {
             peak,
-            average: (bytes * 8_000 / duration).min(peak).max(1),
+            // Before the first frames there is nothing to measure.
+            average: Some(bytes * 8_000 / duration)
+                .filter(|it| *it > 0)
+                .map_or(peak, |it| it.min(peak)),
             codecs: tracks
                 .0
                 .iter()
