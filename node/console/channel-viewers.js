@@ -54,7 +54,7 @@ export function sharing(name, urls) {
       : action("Make private", () => (!channel.live || confirm("Make the channel private? Viewers without a share link are disconnected, and a new broadcast begins.")) && change());
     const allowCdn = () => call("POST", `/channels/${name}`, { allow_cdn: !channel.allow_cdn });
     const credential = channel.admit_tokens ? "a share link or a token of your site" : "a share link";
-    const meaning = channel.private ? `Only people with ${credential} see this channel and its recordings.` : "Everybody can watch this channel and its recordings.";
+    const meaning = channel.private ? `Only people with ${credential} see this channel and its recordings.` : "Viewers need no share link for this channel and its recordings. The server's access rules still apply.";
     const url = `${urls.web}${channel.page}`;
     show(
       status,
