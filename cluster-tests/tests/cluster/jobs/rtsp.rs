@@ -86,6 +86,24 @@ fn h264_and_hevc_with_b_frames_and_aac_need_no_ffmpeg() {
 }
 
 #[test]
+fn audio_that_ffmpeg_does_not_know_either_is_reported_and_the_video_plays() {
+    let camera = RtspCamera::start(|_, _| Script {
+        audio: Some("X-FOO/8000"),
+        ..Script::default()
+    });
+    let site = Site::start_with(1, 1, &(with(Ffmpeg::Legacy) + "hosts = ['*']\n"));
+    let line = format!("pull add live/a rtsp://{LOGIN}@{}/a --name a", camera.addr);
+    site.cli(&line).well("pull add");
+    let why = site.until_error("a", "audio");
+    assert!(
+        why.contains("x-foo/8000: FFmpeg has delivered no audio"),
+        "{why}"
+    );
+    assert!(shows(&site, "a", Fixture::H264, 5).audio.is_empty());
+    site.edges[0].until("/problems", |it| it.to_string().contains("x-foo"));
+}
+
+#[test]
 fn odd_cameras_play_and_no_redirect_leaves_the_hosts() {
     let other = RtspCamera::start(|_, _| Script::default());
     let foreign = format!("rtsp://{}/foreign?token={PLANTED}", other.addr);

@@ -7,6 +7,7 @@ use jobs::endpoint::{Endpoint, Scheme};
 use jobs::memory::NO_MEMORY;
 use jobs::pull::{End, Reader, Readers, Treatment};
 use jobs::wire::Failure;
+use model::{Frame, Kind};
 use parking_lot::MutexGuard;
 use segment::timeline::is_media;
 use tokio::time::timeout;
@@ -38,7 +39,7 @@ struct Turn<'a> {
     end: Option<End>,
 }
 
-/// Whether FFmpeg has written something within [`FFMPEG_BEGINS`].
+/// Whether FFmpeg has written the awaited frame within [`FFMPEG_BEGINS`].
 enum Start<'a> {
     Begun(Frames<'a>),
     Silent(Frames<'a>),
@@ -108,9 +109,10 @@ impl<'a> Camera<'a> {
     /// Only the audio needs FFmpeg, so the video is published alone if FFmpeg fails.
     async fn for_audio(self) -> Result<Frames<'a>, Failure> {
         let mut turn = Turn::new(self, Reader::Ffmpeg);
-        let excuse = match self.start_ffmpeg().await {
+        // FFmpeg leaves out a codec that it does not know, without an error.
+        let excuse = match self.start_ffmpeg(|it| it.kind == Kind::Audio).await {
             Ok(Start::Begun(frames)) => return Ok(turn.watch(frames)),
-            Ok(Start::Silent(_)) => "FFmpeg has delivered nothing".to_owned(),
+            Ok(Start::Silent(_)) => "FFmpeg has delivered no audio".to_owned(),
             Err(obstacle) => obstacle.failure().message,
         };
         turn.end = Some(End::Broken);
@@ -121,7 +123,7 @@ impl<'a> Camera<'a> {
 
     async fn with_ffmpeg(self) -> Result<Frames<'a>, Failure> {
         let mut turn = Turn::new(self, Reader::Ffmpeg);
-        let frames = match self.start_ffmpeg().await {
+        let frames = match self.start_ffmpeg(|_| true).await {
             // The camera may announce audio and send none. FFmpeg does not wait for audio that it copies.
             Ok(Start::Silent(frames)) if self.audio() == Treatment::Convert => {
                 drop(frames);
@@ -134,13 +136,29 @@ impl<'a> Camera<'a> {
         Ok(turn.watch(frames.map_err(Obstacle::failure)?))
     }
 
-    async fn start_ffmpeg(self) -> Result<Start<'a>, Obstacle> {
+    /// Starts FFmpeg, and holds its output back until an awaited frame.
+    async fn start_ffmpeg(self, is_awaited: fn(&Frame) -> bool) -> Result<Start<'a>, Obstacle> {
         let mut frames = proxy::open(self.job, self.endpoint, self.audio()).await?;
-        let Ok(first) = timeout(FFMPEG_BEGINS, frames.next()).await else {
+        let (mut held, mut bytes, mut permit) = (Vec::new(), 0, self.job.buffer_permit());
+        let read = async {
+            while let Some(frame) = frames.next().await.transpose()? {
+                bytes += size_of::<Frame>() + frame.payload.len();
+                permit.cover(bytes)?;
+                let has_begun = is_awaited(&frame);
+                held.push(frame);
+                if has_begun {
+                    break;
+                }
+            }
+            Ok(())
+        };
+        let Ok(result) = timeout(FFMPEG_BEGINS, read).await else {
             return Ok(Start::Silent(frames));
         };
-        let first = stream::iter(first.transpose().map_err(Obstacle::Unsupported)?);
-        Ok(Start::Begun(first.map(Ok).chain(frames).boxed()))
+        result.map_err(Obstacle::Unsupported)?;
+        Ok(Start::Begun(
+            stream::iter(held).map(Ok).chain(frames).boxed(),
+        ))
     }
 
     fn audio(self) -> Treatment {
@@ -167,7 +185,7 @@ impl<'a> Turn<'a> {
         watched.boxed()
     }
 
-    fn note(&mut self, item: &Result<model::Frame, Failure>) {
+    fn note(&mut self, item: &Result<Frame, Failure>) {
         match item {
             Ok(frame) if is_media(frame) => {
                 let now = Instant::now();
