@@ -66,7 +66,7 @@ impl Publishes {
                 watch.standby = None;
                 session.with_progress(|progress, mut format, losses| {
                     format.is_converted =
-                        !format.unplayable.is_empty() && catalog.converted.contains(&path());
+                        !catalog.converted.is_empty() && catalog.converted.contains(&path());
                     watch.losses.inspect(losses, progress, &path, inspection);
                     watch.encoder.inspect(progress, format, &path, inspection);
                 });

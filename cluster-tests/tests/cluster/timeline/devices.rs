@@ -3,12 +3,14 @@
 mod bench;
 mod variations;
 
+use std::time::Duration;
+
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-use selvage_cluster_tests::lab::{PLAYER, until};
+use selvage_cluster_tests::lab::{PLAYER, stays, until};
 
 use self::bench::{Bench, Input};
 use crate::jobs::stage::{encoder, with_ffmpeg};
-use crate::product::site::Site;
+use crate::product::site::{Plan, Site};
 use crate::srt::{FFMPEG, url};
 
 /// The files in `proto/remux/tests/inputs`, and whether browsers play them as they are.
@@ -80,6 +82,27 @@ fn a_destination_that_names_no_codecs_gets_aac_for_ac_3() {
     until("MediaMTX has both tracks", PLAYER, || {
         destination.count("2 tracks (H264, MPEG-4 Audio)") > 0
     });
+}
+
+#[test]
+fn mp2_that_is_converted_is_no_problem() {
+    let plan = Plan {
+        edge_keys: "problems.stall = '2s'\n".to_owned(),
+        ..Plan::of(1, 1)
+    };
+    let mut site = plan.with(&with_ffmpeg()).start();
+    let (input, output) = (path("plain"), url(site.cluster.srt(0), "", "live/a"));
+    let line = format!("-re -stream_loop -1 -i {input} -c:v copy -c:a mp2 -f mpegts {output}");
+    let _encoder = encoder(FFMPEG, &line);
+    site.until_job("browsers.aac", |it| it["state"] == "running");
+    let is_quiet = || {
+        !site.edges[0]
+            .must("GET /problems")
+            .to_string()
+            .contains("not_in_hls")
+    };
+    until("no problem names MP2", PLAYER, is_quiet);
+    stays("no problem names MP2", Duration::from_secs(5), is_quiet);
 }
 
 mod needs_system {
