@@ -209,12 +209,11 @@ async fn finish(
             "{app} has no deployed version now, and so no script unless apps.folder has one. Another rollback undoes this"
         ));
     }
-    let version = match deployed {
-        None => "the version in apps.folder".to_owned(),
-        Some(version) => format!("version {version}"),
-    };
     let (origins, without) = (answer.origins.join(", "), answer.without.join(", "));
-    let mut text = format!("{app}: {version} is at {origins}\n");
+    let mut text = match deployed {
+        None => format!("{app}: the deployment is removed at {origins}\n"),
+        Some(version) => format!("{app}: version {version} is at {origins}\n"),
+    };
     if !without.is_empty() {
         text += &format!("{app}: not at {without}, which may be of an earlier release\n");
     }

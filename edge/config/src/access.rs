@@ -25,7 +25,7 @@ pub struct Access {
     /// Applications whose HTTP viewers are not presented to the application's [script](docs/scripts.md#access).
     /// `*` stands for all applications.
     pub http_without_script: Vec<String>,
-    /// Applications that refuse all clients while they have no [script](docs/scripts.md#access), for example before the first
+    /// Applications that refuse new clients while they have no [script](docs/scripts.md#access), for example before the first
     /// deployment or after a restore. `*` stands for all applications.
     pub needs_script: Vec<String>,
     /// Networks whose clients are refused. The refusal also covers pages and `/selvage/admin/`, whatever the rules allow. A ban does

@@ -18,9 +18,9 @@ pub const LATENCY_MAX: Duration = Duration::from_secs(20);
 pub struct Srt {
     /// Whether SRT callers may publish and play.
     pub enabled: bool,
-    /// The minimum [latency](docs/encoders.md#latency), which is the time in which a lost packet can be sent again. By default, the
-    /// minimum is 1.5 s for encoders and 120 ms for players. Callers may ask for more, up to 20 s. An encoder's latency delays viewers
-    /// only after a loss. If the edge warns about its receive buffer, run `sysctl -w net.core.rmem_max=4194304`.
+    /// The minimum [latency](docs/encoders.md#latency), which is the time in which a lost packet can be sent again. Unless you set a
+    /// time, the minimum is 1.5 s for encoders and 120 ms for players. A time applies to both, and delays every player by that much.
+    /// Callers may ask for more, up to 20 s. If the edge warns about its receive buffer, run `sysctl -w net.core.rmem_max=4194304`.
     #[serde(with = "node::config::duration_option")]
     pub latency: Option<Duration>,
     /// A file with the [passphrase](docs/encoders.md#encryption) that every caller must use. Without a passphrase, calls are not

@@ -12,7 +12,7 @@ use super::record::is_address;
 #[serde(default, deny_unknown_fields)]
 pub struct Events {
     /// The URL of the webhook. One origin posts the events, and repeats a failed request after pauses of up to 10 s. At a shutdown,
-    /// the webhook has 5 s for the remaining events. Events that it has not taken wait in `webhook-events.json` in the data folder.
+    /// the webhook has 5 s for the remaining events. Events that it has not taken wait in `webhook-events.json` in the origin's data folder.
     pub url: Option<Secret>,
     /// A file with the secret that signs the requests. A changed secret applies to the next request. The header `webhook-id` is the
     /// event's `id`.

@@ -54,9 +54,10 @@ async fn keep_saved(path: PathBuf, mut saved: Outline, problems: Problems, stop:
         }
         if is_last {
             if let events @ 1.. = current.0 {
+                let stored = saved == current;
                 warn!(
                     events,
-                    "the event webhook has not taken the last events; it gets them after the next start"
+                    stored, "the event webhook has not taken the last events"
                 );
             }
             return;

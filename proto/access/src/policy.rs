@@ -124,7 +124,7 @@ pub struct Policy {
     pub webhook: Vec<Verb>,
     /// Applications whose HTTP viewers are not presented to the script. `*` is all of them.
     pub http_without_script: Vec<String>,
-    /// Applications that refuse all clients while they have no script. `*` is all of them.
+    /// Applications that refuse new clients while they have no script. `*` is all of them.
     pub needs_script: Vec<String>,
 }
 

@@ -74,7 +74,7 @@ codes! {
         /// Audio continues without video, or the announced video never came. Slides with irregular pauses raise no problem. Video
         /// that ends within its first ten frames looks like one slide.
         VideoStopped "video_stopped" Critical "Check the video source of the encoder, or restart the encoder.",
-        /// Video continues without audio, or the announced audio never came.
+        /// Video continues without audio, or an RTMP or WHIP encoder has announced audio that never came.
         AudioStopped "audio_stopped" Critical "Check the audio source of the encoder, or turn the track off.",
         /// Frames arrive, but their timestamps stand still.
         TimeStopped "time_stopped" Critical "Restart the encoder, or the pull with selvage pull restart.",

@@ -27,7 +27,7 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             // Only a loss makes this receiver wait, so a long latency costs nothing on a good line. This one lets a key frame pass a
-            // line with little spare capacity, and ends before a backup encoder takes over.
+            // line with little spare capacity.
             receive_latency: Duration::from_millis(1_500),
             send_latency: Duration::from_millis(120),
             latency_max: Duration::from_secs(10),
