@@ -84,7 +84,7 @@ impl Recorder {
     }
 
     fn follow_order(&self, hub: &Hub, key: &StreamKey) {
-        let _one_at_a_time = self.shared.following.lock();
+        let _one_at_a_time = self.shared.orders.following.lock();
         let publication = hub.publication(key);
         if let Some((_, epoch)) = publication
             && self.is_stopped(key, epoch)

@@ -142,9 +142,6 @@ struct Shared {
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
     /// The publishes that are fallbacks.
     fallbacks: Mutex<BTreeMap<StreamKey, Epoch>>,
-    /// Held while a command is followed. A command arrives by a call and through the Raft log at the same time, and a second start
-    /// would cut off the frames that the first one has kept.
-    following: Mutex<()>,
     /// How many complete pieces of a stream are being written, and cannot be listed yet. Locked last.
     unwritten: Mutex<BTreeMap<StreamKey, usize>>,
     ready: Mutex<Ready>,
@@ -253,7 +250,6 @@ impl Recorder {
             notes: notes.downgrade(),
             registry: Mutex::default(),
             fallbacks: Mutex::default(),
-            following: Mutex::default(),
             unwritten: Mutex::default(),
             ready: Mutex::default(),
             tails: Mutex::default(),

@@ -26,6 +26,9 @@ pub(super) struct Orders {
     path: PathBuf,
     /// Those of the file, until the table has them.
     filed: Mutex<BTreeMap<StreamKey, Command>>,
+    /// The recorder holds this lock while it follows a command. A command arrives by a call and through the Raft log at the same
+    /// time, and a second start would cut off the frames that the first start has kept.
+    pub(super) following: Mutex<()>,
 }
 
 impl Orders {
@@ -36,7 +39,12 @@ impl Orders {
             text => text?,
         };
         let filed = Mutex::new(text.lines().filter_map(read).collect());
-        Ok(Self { raft, path, filed })
+        Ok(Self {
+            raft,
+            path,
+            filed,
+            following: Mutex::default(),
+        })
     }
 
     /// Whether a stream is recorded, if there is a command about it.

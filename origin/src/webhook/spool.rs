@@ -14,7 +14,7 @@ use tracing::warn;
 /// A JSON array of [`Event`]s. The file exists only while the webhook lacks events.
 const FILE: &str = "webhook-events.json";
 
-/// A crash loses the events of this time.
+/// How often the file is brought up to date. A crash loses the events that came after the last save.
 const SAVE_EVERY: Duration = Duration::from_secs(2);
 
 /// Gives the stored events to `problems`, and then keeps the file up to date until `stop` has started. A slow disk delays only this
@@ -88,7 +88,7 @@ fn write(path: &Path, events: &[Event]) -> io::Result<()> {
         };
     }
     let new = path.with_extension("new");
-    // The name of a stream may contain a key.
+    // Only the owner may read the file, because the stream name in an event may contain a stream key.
     let mut file = (File::options()
         .write(true)
         .create(true)

@@ -310,7 +310,8 @@ impl Node {
         events.split_off(events.len().saturating_sub(EVENTS_MAX))
     }
 
-    /// The restored events that the webhook lacks, and then up to `limit` events of the journal if this origin is the sender.
+    /// The events that this origin must send to the webhook. The restored events come first. If this origin is the
+    /// [sender](Self::is_sender), up to `limit` events of the journal follow.
     fn lacking(&self, limit: usize, now: Now) -> impl Iterator<Item = Event> {
         // A node that is still running reports the restored events again.
         let mut cursor = self.delivered.clone();

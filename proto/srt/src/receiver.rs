@@ -35,10 +35,10 @@ const ACKS_KEPT: usize = 16;
 /// A packet that is further ahead is ignored. This is more than 250 Mbit/s send within the timeout.
 const AHEAD_MAX: u64 = 1 << 17;
 
-/// A gap is reported this often within the latency, if the round trip allows that.
+/// A gap gets at least this many NAKs within the latency, if the round trip is short enough.
 const REPORTS_MIN: u32 = 6;
 
-/// So many missing packets are no sign of a full queue.
+/// Up to this many missing packets count as random loss, and not as the overflow of a queue.
 const STRAY_LOSSES_MAX: u64 = 16;
 
 /// With more gaps, the oldest is given up.

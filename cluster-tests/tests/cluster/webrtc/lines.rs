@@ -120,7 +120,7 @@ mod timed {
         );
     }
 
-    /// A server, with its HTTP port.
+    /// The server that a publisher sends to, with the address of its WHIP endpoint.
     #[derive(Clone, Copy)]
     enum Server {
         Selvage(SocketAddr),

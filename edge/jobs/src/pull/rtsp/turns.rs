@@ -136,7 +136,7 @@ impl<'a> Camera<'a> {
         Ok(turn.watch(frames.map_err(Obstacle::failure)?))
     }
 
-    /// Starts FFmpeg, and holds its output back until an awaited frame.
+    /// Starts FFmpeg, and buffers its frames until one of them satisfies `is_awaited`.
     async fn start_ffmpeg(self, is_awaited: fn(&Frame) -> bool) -> Result<Start<'a>, Obstacle> {
         let mut frames = proxy::open(self.job, self.endpoint, self.audio()).await?;
         let (mut held, mut bytes, mut permit) = (Vec::new(), 0, self.job.buffer_permit());
