@@ -1,8 +1,6 @@
 //! Stores the events that the webhook has not taken in the origin's data folder, so that a restart does not lose them.
 
-use std::fs::File;
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -87,15 +85,6 @@ fn write(path: &Path, events: &[Event]) -> io::Result<()> {
             removed => removed,
         };
     }
-    let new = path.with_extension("new");
-    // Only the owner may read the file, because the stream name in an event may contain a stream key.
-    let mut file = (File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600))
-    .open(&new)?;
-    file.write_all(&serde_json::to_vec(events)?)?;
-    file.sync_all()?;
-    std::fs::rename(new, path)
+    // The stream name in an event may contain a stream key, so the file must be private.
+    node::certificate::write_private(path, &serde_json::to_string(events)?)
 }
