@@ -19,6 +19,8 @@ export class Archive {
   sessions = [];
   /** The session that is being recorded. @type {Session | undefined} */
   current;
+  /** The ID of the last session that was seen while it was being recorded. @type {number | undefined} */
+  lastCurrentId;
   /** The HTTP status of the last answer, or 0. */
   status = 0;
 
@@ -111,6 +113,7 @@ export class Archive {
     const wasKnown = currentId === this.current?.id;
     this.sessions = sessions;
     this.current = sessions.slice(-1).find((it) => it.id === currentId);
+    this.lastCurrentId = this.current?.id ?? this.lastCurrentId;
     const length = (this.current?.seconds ?? 0) + UNLISTED;
     // Small corrections would make the timeline jump back and forth.
     if (!wasKnown || Math.abs(length - this.liveLength) > 2 * UNLISTED) {

@@ -416,12 +416,18 @@ export class Viewer {
     return { position, length: Math.max(length, position), isGrowing };
   }
 
+  /** The publish that is on air, or may continue. A page that was cut off before a status named the publish knows it from the recording. */
+  #runningPublish() {
+    const { publish, state, outcome } = this.#status;
+    return publish ?? (state === "interrupted" || outcome === "failed" ? this.#archive.lastCurrentId : null);
+  }
+
   #render() {
     this.#startIfDue();
     const [phase, replay, { answer, poster }] = [this.#phase(), this.#replay, this.#status];
     const [card, { current }] = [answer?.channel, this.#archive];
     const isKnown = phase !== "refused" && phase !== "nothingHere" && (answer !== undefined || phase === "showing");
-    const past = phase === "refused" ? [] : this.#archive.pastBeside(isRecordingPage ? null : this.#status.publish);
+    const past = phase === "refused" ? [] : this.#archive.pastBeside(isRecordingPage ? null : this.#runningPublish());
     if (phase === "showing" && !replay) {
       this.#air.update(this.#status, this.#live.lag());
     } else if (phase !== "showing" && phase !== "opening") {

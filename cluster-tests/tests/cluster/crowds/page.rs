@@ -94,16 +94,33 @@ mod needs_system {
         let site = Site::start(1, 1);
         let mut encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
         let script = r##"
-            const page = await open(`${EDGE}/live/rec`);
-            await page.getByLabel("Back 30 seconds").waitFor();
-            await page.route("**/selvage/status/**", (route) => route.abort());
-            await page.waitForEvent("requestfailed", (it) => it.url().includes("/status/"));
+            let isCutOff = false;
+            // An edge names the publish only after its first frame, so a page may be cut off without knowing it.
+            const pages = await Promise.all([{}, { publish: null }].map(async (change) => {
+                const page = await browser.newPage();
+                await page.route("**/selvage/status/**", async (route) => {
+                    const response = await route.fetch();
+                    const json = { ...(await response.json()), ...change };
+                    await (isCutOff ? route.abort() : route.fulfill({ response, json }));
+                });
+                await page.goto(`${EDGE}/live/rec`);
+                await page.getByLabel("Back 30 seconds").waitFor();
+                return page;
+            }));
+            const isStatus = (it) => it.url().includes("/status/");
+            isCutOff = true;
+            await Promise.all(pages.map((page) => page.waitForEvent("requestfailed", isStatus)));
+            const hasEnded = async (it) => it.url().includes("sessions.json") && !(await it.json()).current;
+            const ends = Promise.all(pages.map((page) => page.waitForResponse(hasEnded)));
             console.log("cut off");
-            await told();
-            await page.unrouteAll();
-            for (let answers = 0; answers < 2; answers++) await page.waitForResponse(/status/);
-            const text = await page.locator("body").innerText();
-            if (/has ended|Past broadcasts/.test(text)) throw new Error(text);"##;
+            await Promise.all([told(), ends]);
+            isCutOff = false;
+            await Promise.all(pages.map(async (page) => {
+                for (let answers = 0; answers < 2; answers++) await page.waitForResponse(isStatus);
+                const text = await page.locator("body").innerText();
+                if (/has ended|Past broadcasts/.test(text)) throw new Error(text);
+                await page.unrouteAll({ behavior: "ignoreErrors" });
+            }));"##;
         let mut page = browse(&format!(
             "const EDGE = 'http://{}';{TOOLS}{script}",
             site.public(0)
