@@ -10,8 +10,38 @@ const LOOK_EVERY_MS = 500;
 /** After so many looks without a packet, the page shows that it waits. */
 const SILENT_AFTER = 6;
 
-/** After so many looks with packets but without a decoded frame, or without audio, WebRTC is given up. A conversion starts sooner. */
+/** After so many looks on a congested line, without a decoded frame or without audio, WebRTC is given up. A conversion starts sooner. */
 const LACKING_AFTER = 20;
+
+/** An edge ends a session that loses a fifth of its packets. The page's limit is lower, because it counts over other intervals. */
+const CONGESTED_LOSS = 0.15;
+
+/** The weight of the earlier packets at each look, so that the last seconds decide. */
+const DECAY = 0.8;
+
+/** The video packets of the last seconds in which packets have arrived. One look is too short: Chromium counts losses only once a second. */
+class Reception {
+  #received = 0;
+  #lost = 0;
+
+  /**
+   * @param {number} received Since the last look.
+   * @param {number} lost Since the last look. Repairs make the number negative.
+   */
+  add(received, lost) {
+    if (received > 0) {
+      [this.#received, this.#lost] = [DECAY * this.#received + received, DECAY * this.#lost + lost];
+    }
+  }
+
+  get hasLosses() {
+    return this.#lost >= 1;
+  }
+
+  get isCongested() {
+    return this.#lost > CONGESTED_LOSS * (this.#received + this.#lost);
+  }
+}
 
 /**
  * @param {import("./source.js").Attempt} attempt
@@ -45,27 +75,27 @@ async function run({ signal, onEnded, onFailed }, url, onUnusable) {
     delete video.dataset.silent;
   });
   play();
-  const line = { lossyLooks: 0 };
-  void observe(connection, tracks, line, signal).then(() => onUnusable(true));
+  const reception = new Reception();
+  void observe(connection, tracks, reception, signal).then(() => onUnusable(true));
   const end = await untilOver(connection);
   // The edge closes a session whose line does not carry the stream. Another one would fail in the same way.
-  if (line.lossyLooks >= LACKING_AFTER) {
+  if (reception.isCongested) {
     return onUnusable(true);
   }
   return end === "closed" ? onEnded() : onFailed(0);
 }
 
 /**
- * Follows which tracks have packets. Resolves when the player lacks a track of the stream, when losses have frozen the picture, or after `signal`.
+ * Follows which tracks have packets. Resolves when the player lacks a track of the stream, when losses ruin the picture, or after `signal`.
  * @param {RTCPeerConnection} connection
  * @param {MediaStreamTrack[]} tracks Video, then audio.
- * @param {{lossyLooks: number}} line Rises with each look that finds new losses, and falls with the others.
+ * @param {Reception} reception
  * @param {AbortSignal} signal
  */
-async function observe(connection, tracks, line, signal) {
+async function observe(connection, tracks, reception, signal) {
   let [before, silent, withoutPicture, withoutAudio, isAudioOnly] = [[0, 0], 0, 0, 0, false];
-  let [freezes, lost, decoded, frozen] = [0, 0, 0, 0];
-  while (withoutPicture < LACKING_AFTER && frozen < LACKING_AFTER) {
+  let [freezes, lost, decoded, impaired] = [0, 0, 0, 0];
+  while (withoutPicture < LACKING_AFTER && impaired < LACKING_AFTER) {
     await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS));
     const stats = [...(await connection.getStats()).values()].filter((it) => it.type === "inbound-rtp");
     if (signal.aborted) {
@@ -74,10 +104,11 @@ async function observe(connection, tracks, line, signal) {
     const [ofVideo, ofAudio] = tracks.map(({ kind }) => stats.find((it) => it.kind === kind));
     const packets = [ofVideo?.packetsReceived ?? 0, ofAudio?.packetsReceived ?? 0];
     const [hasVideo, hasAudio] = packets.map((count, index) => count > before[index]);
+    reception.add(packets[0] - before[0], (ofVideo?.packetsLost ?? 0) - lost);
     before = packets;
-    const isLossy = ofVideo?.packetsLost > lost;
-    line.lossyLooks = Math.min(Math.max(line.lossyLooks + (isLossy ? 1 : -1), 0), 2 * LACKING_AFTER);
-    frozen = Math.max(frozen + (isLossy && ofVideo.framesDecoded === decoded ? 1 : -1), 0);
+    // A congested line stays so in silence: its full queue may drop the packet with which the edge closes the session.
+    const isFrozen = hasVideo && reception.hasLosses && ofVideo.framesDecoded === decoded;
+    impaired = Math.max(impaired + (isFrozen || reception.isCongested ? 1 : -1), 0);
     [lost, decoded] = [ofVideo?.packetsLost ?? 0, ofVideo?.framesDecoded ?? 0];
     // A video element reports no stall of a media stream by itself.
     if (ofVideo?.freezeCount > freezes) {

@@ -234,6 +234,7 @@ mod needs_system {
             await page.addInitScript(() => {{
                 const set = RTCPeerConnection.prototype.setRemoteDescription;
                 RTCPeerConnection.prototype.setRemoteDescription = function ({{ type, sdp }}) {{
+                    window.sessions = (window.sessions ?? 0) + 1;
                     const kept = sdp.replace(/ udp (\d+) \S+ \d+ typ/g, " udp $1 {} typ").replace(/a=candidate:.* tcp .*\r\n/g, "");
                     return set.call(this, {{ type, sdp: kept }});
                 }};
@@ -244,9 +245,12 @@ mod needs_system {
                 return Boolean(video.srcObject) === isWebrtc && video.getVideoPlaybackQuality().totalVideoFrames > 25;
             }}, isWebrtc);
             await plays(true);
+            const sessions = () => page.evaluate(() => window.sessions);
+            const before = await sessions();
             console.log("plays");
             await page.waitForFunction(() => document.querySelector("#protocol").value !== "webrtc");
-            await plays(false);"##,
+            await plays(false);
+            if ((await sessions()) > before) throw new Error("the page has tried WebRTC again on the same line");"##,
             weather.addr().to_string().replace(':', " "),
             site.public(0)
         ));
