@@ -53,7 +53,7 @@ fn choose(rest: &[(Endpoint, Vec<u8>)], segment: Option<usize>) -> usize {
 }
 
 /// `None` for STUN, DTLS and RTCP (RFC 7983, 7; RFC 5761, 4).
-fn ssrc(packet: &[u8]) -> Option<[u8; 4]> {
+pub(crate) fn ssrc(packet: &[u8]) -> Option<[u8; 4]> {
     match *packet.first_chunk::<12>()? {
         [128..=191, ..192 | 224.., .., a, b, c, d] => Some([a, b, c, d]),
         _ => None,

@@ -1,5 +1,6 @@
 //! One connection: ICE, DTLS and SRTP.
 
+mod backlog;
 mod call;
 mod negotiation;
 mod pacer;
@@ -22,6 +23,7 @@ use str0m::net::{Protocol, Receive};
 use str0m::rtp::RawPacket;
 use str0m::{Event, Input, Reason, Rtc, RtcError};
 
+use self::backlog::Backlog;
 pub use self::call::Call;
 use self::negotiation::{Track, fourcc, negotiate};
 use self::pacer::Pacer;
@@ -55,6 +57,8 @@ pub struct Peer {
     unwritten: VecDeque<Unwritten>,
     /// From the first [`Self::pace`] on.
     pacer: Option<Pacer>,
+    /// Only for paced video with [`Numbering::Library`], unless `str0m` paces it.
+    backlog: Option<Box<Backlog>>,
     /// The pacer's last burst has room left.
     is_in_burst: bool,
     /// The SSRC of the video's retransmissions, as packets have it. Not set if `str0m` also pads its probes with that SSRC.
@@ -172,6 +176,7 @@ impl Peer {
             numberings: [None; 2],
             unwritten: VecDeque::new(),
             pacer: None,
+            backlog: None,
             is_in_burst: false,
             retransmissions: None,
             repair: None,
@@ -209,10 +214,11 @@ impl Peer {
         }
     }
 
-    /// The bytes of a publisher's packets that wait for an earlier one.
+    /// The bytes of waiting packets. Those of a publisher wait for an earlier packet, and those for a viewer wait for the pacer.
     #[must_use]
     pub fn held(&self) -> usize {
         self.repair.as_ref().map_or(0, |it| it.held())
+            + self.backlog.as_ref().map_or(0, |it| it.held())
     }
 
     /// A packet that has waited keeps its time of arrival, so that a browser does not take the wait for congestion.
@@ -244,7 +250,7 @@ impl Peer {
     /// When the next video frame may be [sent](Self::send). `None` while packets of the last one wait for [`Self::poll`].
     #[must_use]
     pub fn takes_video_at(&self) -> Option<Instant> {
-        let is_busy = self.unwritten.back().is_some_and(|it| !it.is_audio);
+        let is_busy = self.unwritten.back().is_some_and(|it| !it.is_audio) || self.has_backlog();
         (!is_busy).then(|| self.pacer.as_ref().map_or(self.told.1, Pacer::ready_at))
     }
 
@@ -279,10 +285,7 @@ impl Peer {
         };
         let Numbering::Own(sent) = self.numberings[index(media.kind)].get_or_insert(first) else {
             let time = MediaTime::new(media.ticks, Frequency::NINETY_KHZ);
-            // `str0m` sends such a frame at once, so only the pause after the frame can keep the rate.
-            if let Some(pacer) = &mut self.pacer {
-                pacer.handle_sent(media.data.len(), clock.max(self.told.1));
-            }
+            self.pace_library_frame(mid, media.data.len());
             self.guard(|rtc| match rtc.writer(mid) {
                 Some(writer) => writer.write(payload_type, clock, time, for_rtp(&media.data)),
                 None => Ok(()),
@@ -313,6 +316,24 @@ impl Peer {
                 .partition_point(|it| it.is_audio || !is_audio);
             self.unwritten.insert(at, frame);
         }
+    }
+
+    /// Prepares for a frame of so many bytes that `str0m` packetizes.
+    fn pace_library_frame(&mut self, mid: Mid, bytes: usize) {
+        let (Some(pacer), Some(rtc)) = (&mut self.pacer, &mut self.rtc) else {
+            return;
+        };
+        if !self.may_report_late {
+            // `str0m` paces an adaptive viewer, and its estimate needs the true send times.
+            pacer.handle_sent(bytes, self.told.1);
+        } else if let Some(stream) = rtc.direct_api().stream_tx_by_mid(mid, None) {
+            let new = || Box::new(Backlog::new(*stream.ssrc()));
+            self.backlog.get_or_insert_with(new).is_packetizing = true;
+        }
+    }
+
+    fn has_backlog(&self) -> bool {
+        self.backlog.as_ref().is_some_and(|it| !it.is_empty())
     }
 
     /// Adds the heap memory that sending a frame touches, as far as `str0m` shows it.
@@ -398,7 +419,11 @@ impl Peer {
                     {
                         pacer.handle_retransmission(packet.len(), now);
                     }
-                    return Some(Output::Packet(to, packet));
+                    match self.backlog.as_mut().filter(|it| it.is_video(&packet)) {
+                        Some(backlog) => backlog.push(to, packet),
+                        None => return Some(Output::Packet(to, packet)),
+                    }
+                    idle = 0;
                 }
                 str0m::Output::Event(event) => {
                     if let Some(output) = self.translate(event) {
@@ -421,6 +446,9 @@ impl Peer {
                         idle = 0;
                         continue;
                     }
+                    if let Some((to, packet)) = self.release_backlog(now) {
+                        return Some(Output::Packet(to, packet));
+                    }
                     if !self.write_some(now) {
                         self.set_deadline(due, now);
                         return None;
@@ -430,6 +458,19 @@ impl Peer {
             }
         }
         self.closed.take().map(Output::Closed)
+    }
+
+    /// The next packet of the backlog, if it may leave now. `str0m` has no further output.
+    fn release_backlog(&mut self, now: Instant) -> Option<(Endpoint, Vec<u8>)> {
+        let (backlog, pacer) = self.backlog.as_mut().zip(self.pacer.as_mut())?;
+        backlog.is_packetizing = false;
+        if !self.is_in_burst && pacer.ready_at() > now {
+            return None;
+        }
+        let (to, packet) = backlog.pop()?;
+        pacer.handle_sent(packet.len(), now);
+        self.is_in_burst = pacer.allowance(now) > 0;
+        Some((to, packet))
     }
 
     /// Passes packets to `str0m`. Returns false if none may leave now.
@@ -457,7 +498,7 @@ impl Peer {
 
     /// `due` is the next timeout of `str0m`.
     fn set_deadline(&mut self, due: Instant, now: Instant) {
-        let own = match self.unwritten.is_empty() {
+        let own = match self.unwritten.is_empty() && !self.has_backlog() {
             true => {
                 // The next frames use the first slots, which `footprint` names.
                 self.unwritten.clear();

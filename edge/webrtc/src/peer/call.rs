@@ -31,6 +31,7 @@ impl Call {
         let config = config
             .clear_codecs()
             .enable_h264(true)
+            .enable_h265(cfg!(test))
             .enable_opus(true, false);
         let mut rtc = config.build(now);
         let direction = match role {

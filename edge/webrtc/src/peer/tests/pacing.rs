@@ -10,6 +10,12 @@ const QUEUE: Duration = Duration::from_millis(100);
 /// The viewer joins a stream of 6 Mbit/s this many frames after a key frame.
 const PAST: u64 = 45;
 
+/// A codec, and the bytes before each frame.
+type Codec = (FourCc, &'static [u8]);
+
+/// This crate packetizes H.264, and `str0m` packetizes HEVC.
+const CODECS: [Codec; 2] = [(H264, &[0, 0, 1]), (FourCc(*b"hvc1"), &[0, 0, 1, 2, 1])];
+
 struct Seen {
     /// How late each frame has arrived whole.
     delays: Vec<Duration>,
@@ -18,12 +24,14 @@ struct Seen {
 }
 
 /// The stream has 30 frames a second, and a key frame of 250 kB every 2 s.
-fn watch(bits_per_second: u64) -> Seen {
+fn watch((codec, start): Codec, bits_per_second: u64) -> Seen {
     let began = Instant::now();
     let (call, offer) = Call::new(Role::Viewer, began).unwrap();
     let (mut server, answer) = answer(&offer, Role::Viewer, &mut identity()).unwrap();
     let viewer = call.accept(&answer.with_candidates(&[]), SERVER.into(), began);
     let mut viewer = viewer.unwrap();
+    // A browser asks again for a lost retransmission. `str0m` alone has given up by then, 100 packets later.
+    viewer.repair = Some(Box::default());
     let made =
         |number: u64| began + Duration::from_millis(3_000 + number * 100 / 3 - PAST * 100 / 3);
     let (mut up, mut down) = (VecDeque::new(), VecDeque::new());
@@ -34,12 +42,12 @@ fn watch(bits_per_second: u64) -> Seen {
         if is_due && server.takes_video_at().is_some_and(|at| at <= now) {
             let frame = Media {
                 kind: Kind::Video,
-                codec: H264,
+                codec,
                 ticks: 3_000 * sent,
                 data: vec![0x41; if sent % 60 == 0 { 250_000 } else { 21_000 }].into(),
             };
             server.pace(6_000_000, now);
-            server.send(frame, |unit| [&[0, 0, 1], unit].concat(), 0, now);
+            server.send(frame, |unit| [start, unit].concat(), 0, now);
             sent += 1;
         }
         loop {
@@ -82,21 +90,25 @@ fn watch(bits_per_second: u64) -> Seen {
 
 #[test]
 fn a_line_of_8_mbit_gets_every_frame_and_catches_up() {
-    let Seen { delays, dropped } = watch(8_000_000);
-    let latest = delays[delays.len() - 300..].iter().max().unwrap();
-    let seen = format!(
-        "{} frames, {dropped} packets dropped, {latest:?} late at the end",
-        delays.len()
-    );
-    assert!(delays.len() as u64 == FRAMES && dropped < 100, "{seen}");
-    assert!(*latest < Duration::from_millis(500), "{seen}");
+    for codec in CODECS {
+        let Seen { delays, dropped } = watch(codec, 8_000_000);
+        let latest = delays[delays.len() - 300..].iter().max().unwrap();
+        let seen = format!(
+            "{codec:?}: {} frames, {dropped} packets dropped, {latest:?} late at the end",
+            delays.len()
+        );
+        assert!(delays.len() as u64 == FRAMES && dropped < 100, "{seen}");
+        assert!(*latest < Duration::from_millis(500), "{seen}");
+    }
 }
 
 #[test]
 fn a_fast_line_is_live_after_three_seconds_and_soon_gets_key_frames_at_once() {
-    let Seen { delays, dropped } = watch(200_000_000);
-    assert_eq!((delays.len() as u64, dropped), (FRAMES, 0));
-    assert!(delays[135] < 2 * ONE_WAY, "{:?}", delays[135]);
-    let latest = delays[450..].iter().max().unwrap();
-    assert!(*latest < 2 * ONE_WAY, "{latest:?}");
+    for codec in CODECS {
+        let Seen { delays, dropped } = watch(codec, 200_000_000);
+        assert_eq!((delays.len() as u64, dropped), (FRAMES, 0));
+        assert!(delays[135] < 2 * ONE_WAY, "{:?}", delays[135]);
+        let latest = delays[450..].iter().max().unwrap();
+        assert!(*latest < 2 * ONE_WAY, "{codec:?}: {latest:?}");
+    }
 }
