@@ -1,4 +1,4 @@
-//! Sends the events of the cluster to `events.url`, in order, and signed as <https://www.standardwebhooks.com> describes.
+//! Sends the events of the cluster to `events.url`, signed as <https://www.standardwebhooks.com> describes.
 
 pub(crate) mod spool;
 
@@ -8,25 +8,21 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use model::Backoff;
 use node::config::Secret;
 use node::failure::{Failure, chain};
 use node::http::ClientSettings;
 use node::problems::{LastError, Problems};
 use node::shutdown::Drain;
-use problems::{Code, Event};
+use problems::{Answer, Attempt, Code, Event, Fate};
+use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 use sha2::Sha256;
+use tracing::warn;
 
 use origin_config::Events;
 
 /// How long the server may take for one event.
 const TIMEOUT: Duration = Duration::from_secs(5);
-
-const RETRIES: Backoff = Backoff {
-    first: Duration::from_millis(500),
-    longest: Duration::from_secs(10),
-};
 
 /// How often an idle origin checks whether it has become the one that sends.
 const IDLE_CHECK: Duration = Duration::from_secs(1);
@@ -66,39 +62,68 @@ impl Webhook {
 
     /// Sends events until `stop` has started and none is left, or the next one fails.
     pub(crate) async fn run(self, problems: Problems, stop: Drain) {
-        let (error, mut learned, mut failures) = (LastError::default(), problems.learned(), 0);
+        let (error, mut learned) = (LastError::default(), problems.learned());
         problems.watch_error(Code::WebhookFailed, "events.url".to_owned(), error.clone());
         loop {
             learned.mark_unchanged();
-            let Some(event) = problems.with(|node, now| node.undelivered(now)) else {
-                error.set(None);
-                if stop.is_draining() {
-                    return;
+            let wait = match problems.with(problems::Node::next_attempt) {
+                Some(Attempt { event, after }) if after.is_zero() || stop.is_draining() => {
+                    let answer = self.attempt(&event, &problems, &error).await;
+                    if answer != Answer::Accepted && stop.is_draining() {
+                        return;
+                    }
+                    continue;
                 }
-                tokio::select! {
-                    _ = learned.changed() => {}
-                    () = tokio::time::sleep(IDLE_CHECK) => {}
-                    () = stop.draining() => {}
-                }
-                continue;
-            };
-            match self.send(&event).await {
-                Ok(()) => {
-                    problems.with(|node, _| node.handle_delivery(&event));
+                Some(attempt) => attempt.after.min(IDLE_CHECK),
+                None if stop.is_draining() => return,
+                None => {
                     error.set(None);
-                    failures = 0;
+                    IDLE_CHECK
                 }
-                Err(_) if stop.is_draining() => return,
-                Err(why) => {
-                    error.set(Some(format!("The event webhook takes no events: {why}.")));
-                    failures += 1;
-                    let _ = tokio::time::timeout(RETRIES.after(failures), stop.draining()).await;
-                }
+            };
+            tokio::select! {
+                _ = learned.changed() => {}
+                () = tokio::time::sleep(wait) => {}
+                () = stop.draining() => {}
             }
         }
     }
 
-    async fn send(&self, event: &Event) -> Result<(), String> {
+    /// Sends an event, and gives the result to `problems`. `error` describes the failure until the oldest event is done with.
+    async fn attempt(&self, event: &Event, problems: &Problems, error: &LastError) -> Answer {
+        let sent = self.send(event).await;
+        let answer =
+            (sent.as_ref()).map_or(Answer::Unavailable, |it| Answer::of_status(it.as_u16()));
+        let why = sent.map_or_else(|why| why, |it| format!("it answers with status {it}"));
+        let (id, kind) = (event.id(), event.what["type"].as_str().unwrap_or_default());
+        match (
+            problems.with(|node, now| node.handle_answer(event, answer, now)),
+            answer,
+        ) {
+            (Fate::Delivered, _) => error.set(None),
+            (Fate::GivenUp, _) => {
+                warn!(
+                    id,
+                    kind,
+                    why,
+                    "an event is given up: the webhook rejects it, and accepts later events"
+                );
+                error.set(None);
+            }
+            (Fate::Pending, Answer::Accepted) => {}
+            (Fate::Pending, Answer::Rejected) => {
+                error.set(Some(format!(
+                    "The event webhook rejects an event of the type {kind}: {why}."
+                )));
+            }
+            (Fate::Pending, Answer::Unavailable) => {
+                error.set(Some(format!("The event webhook takes no events: {why}.")));
+            }
+        }
+        answer
+    }
+
+    async fn send(&self, event: &Event) -> Result<StatusCode, String> {
         let (id, body) = (event.id(), event.show().to_string());
         // The secret may have been replaced.
         let file = self.secret_file.clone();
@@ -124,10 +149,7 @@ impl Webhook {
             .send()
             .await
             .map_err(|it| chain(&it.without_url()))?;
-        match response.status() {
-            status if status.is_success() => Ok(()),
-            status => Err(format!("it answers with status {status}")),
-        }
+        Ok(response.status())
     }
 }
 

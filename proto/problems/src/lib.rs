@@ -22,6 +22,7 @@
 #![forbid(unsafe_code)]
 
 mod code;
+mod delivery;
 pub mod disk;
 pub mod draining;
 pub mod encoder;
@@ -45,6 +46,7 @@ pub mod silence;
 mod wire;
 
 pub use self::code::{Code, Severity};
+pub use self::delivery::{Answer, Attempt, Fate};
 pub use self::event::{Cursor, End, Event, Happening, OnAir, Tracing};
 pub use self::inspection::{Finding, Inspection, Now, Settings};
 pub use self::journal::{Batch, EVENTS_MAX};

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::delivery::{Answer, Attempt, Attempts, Fate};
 use crate::event::{Cursor, Event, Happening, Tracing};
 use crate::inspection::{Inspection, Now, Settings};
 use crate::journal::{Batch, EVENTS_MAX, Journal, SHORT_MS};
@@ -36,6 +37,7 @@ pub struct Node {
     /// Events that this node has recorded.
     recorded: u64,
     delivered: Cursor,
+    attempts: Attempts,
     /// See [`Self::restore`]. These events stay out of the journal, which would take their streams and problems for present ones.
     restored: VecDeque<Event>,
     is_leader: bool,
@@ -61,6 +63,7 @@ impl Node {
             peers: Peers::default(),
             recorded: 0,
             delivered: Cursor::default(),
+            attempts: Attempts::default(),
             restored: VecDeque::new(),
             is_leader: false,
             is_leaving: false,
@@ -294,32 +297,42 @@ impl Node {
         self.forget_delivered();
     }
 
-    /// The next event for the webhook.
-    #[must_use]
-    pub fn undelivered(&self, now: Now) -> Option<Event> {
+    /// The next request to the webhook. Pass its result to [`Self::handle_answer`] before asking again.
+    pub fn next_attempt(&mut self, now: Now) -> Option<Attempt> {
         if now.uptime < WEBHOOK_DELAY && !self.is_leaving {
             return None;
         }
-        self.lacking(1, now).next()
+        let Some(event) = self.lacking(&self.delivered, 1, now).next() else {
+            self.attempts = Attempts::default();
+            return None;
+        };
+        let after = self.attempts.wait_of(&event, now.uptime);
+        let cursor = self.attempts.overtaking_after(&self.delivered);
+        let cursor = cursor.filter(|_| !after.is_zero());
+        let overtaking = cursor.and_then(|it| self.lacking(&it, 1, now).next());
+        let (event, after) = overtaking.map_or((event, after), |it| (it, Duration::ZERO));
+        Some(Attempt { event, after })
     }
 
     /// The newest [`EVENTS_MAX`] events that the webhook lacks and that no other origin would send. The driver stores them.
     #[must_use]
     pub fn stranded(&self, now: Now) -> Vec<Event> {
-        let mut events: Vec<_> = self.lacking(EVENTS_MAX, now).collect();
+        let mut events: Vec<_> = self.lacking(&self.delivered, EVENTS_MAX, now).collect();
         events.split_off(events.len().saturating_sub(EVENTS_MAX))
     }
 
-    /// The events that this origin must send to the webhook. The restored events come first. If this origin is the
+    /// The events after a cursor that this origin must send to the webhook. The restored events come first. If this origin is the
     /// [sender](Self::is_sender), up to `limit` events of the journal follow.
-    fn lacking(&self, limit: usize, now: Now) -> impl Iterator<Item = Event> {
+    fn lacking(&self, after: &Cursor, limit: usize, now: Now) -> impl Iterator<Item = Event> {
         // A node that is still running reports the restored events again.
-        let mut cursor = self.delivered.clone();
+        let mut cursor = after.clone();
         self.restored.iter().for_each(|it| cursor.pass(it));
         let newer = self
             .is_sender(now)
             .then(|| self.journal.after(&cursor, limit));
-        (self.restored.iter().cloned()).chain(newer.unwrap_or_default().events)
+        let restored = self.restored.iter();
+        let restored = restored.filter(|it| it.number > after.of(it.source));
+        restored.cloned().chain(newer.unwrap_or_default().events)
     }
 
     /// Whether this origin sends the journal to the webhook: it is the first by name among those that have a webhook.
@@ -332,10 +345,23 @@ impl Node {
         self.identity.has_webhook && !is_another
     }
 
-    /// The webhook has taken an event.
-    pub fn handle_delivery(&mut self, event: &Event) {
+    /// Takes the result of an [attempt](Self::next_attempt).
+    pub fn handle_answer(&mut self, event: &Event, answer: Answer, now: Now) -> Fate {
+        let fate = self.attempts.handle_answer(event, answer, now.uptime);
+        if fate == Fate::Pending {
+            return fate;
+        }
         self.delivered.pass(event);
+        if let ahead @ 1.. = self.attempts.ahead() {
+            let following = self.lacking(&self.delivered, ahead, now);
+            let taken = Vec::from_iter(following.take_while(|it| self.attempts.is_accepted(it)));
+            for event in &taken {
+                self.delivered.pass(event);
+            }
+            self.attempts.forget_delivered(&self.delivered);
+        }
         self.forget_delivered();
+        fate
     }
 
     /// Removes the restored events that the webhook has.

@@ -27,13 +27,14 @@ const FOLLOWER: &str = r#"
     }
 "#;
 
-/// Prints each event whose signature is right, and ends at a wrong one.
+/// Prints each event whose signature is right, and ends at a wrong one. A fourth argument names a type of event that fails.
 const BACK_OFFICE: &str = r#"
-    const [host, port, secret] = process.argv.slice(1);
+    const [host, port, secret, failing] = process.argv.slice(1);
     const webhook = new (require("standardwebhooks").Webhook)(secret);
     require("http").createServer(async (request, response) => {
         const body = await require("stream/consumers").text(request).catch(() => null);
         if (body !== null) {
+            if (JSON.parse(body).type === failing) return response.writeHead(500).end();
             console.log(JSON.stringify(webhook.verify(body, request.headers)));
         }
         response.writeHead(204).end();
@@ -196,6 +197,30 @@ fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_
         "problem.began job_failed",
         "problem.ended webhook_failed",
     ]);
+}
+
+#[test]
+fn an_event_that_the_webhook_rejects_holds_up_no_others() {
+    let (addr, folder) = (ports::free(1)[0], tempfile::tempdir().unwrap());
+    let (host, port) = (addr.ip().to_string(), addr.port().to_string());
+    let office = node(BACK_OFFICE, &[&host, &port, SECRET, "origin.started"]);
+    let file = folder.path().join("secret");
+    std::fs::write(&file, SECRET).unwrap();
+    let plan = Plan {
+        origin_keys: format!("events.url = 'http://{addr}/'\nevents.secret_file = {file:?}\n"),
+        ..Plan::of(1, 1)
+    };
+    let site = plan.start();
+    let has = |wanted: &dyn Fn(&Value) -> bool| printed(&office).iter().any(wanted);
+    site.edges[0].until("/problems", |it| {
+        it.to_string()
+            .contains("rejects an event of the type origin.started")
+    });
+    record(site.public(0), "a", "record", 1);
+    until("the later events have arrived", PLAYER, || {
+        has(&|it| summary(it) == "recording.ended live/a")
+            && has(&|it| it["code"] == "webhook_failed")
+    });
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use selvage_problems::{
-    Code, Cursor, EVENTS_MAX, End, Happening, Identity, Lead, Node, Now, OnAir, Published, Receipt,
-    Settings, Subject, Tracing,
+    Answer, Attempt, Code, Cursor, EVENTS_MAX, End, Happening, Identity, Lead, Node, Now, OnAir,
+    Published, Receipt, Settings, Subject, Tracing,
 };
 
 use crate::bench::{EPOCH_MS, PROMISED, STEP};
@@ -127,9 +127,9 @@ impl Cluster {
     fn deliver(&mut self, index: usize) {
         let is_up = !self.is_webhook_down;
         while let Some((process, now)) = self.at(index).filter(|_| is_up)
-            && let Some(event) = process.node.undelivered(now)
+            && let Some(Attempt { event, .. }) = process.node.next_attempt(now)
         {
-            process.node.handle_delivery(&event);
+            process.node.handle_answer(&event, Answer::Accepted, now);
             self.webhook
                 .push((event.source, event.number, event.show()));
         }

@@ -10,3 +10,4 @@ mod encoders;
 mod jobs;
 mod silence;
 mod storage;
+mod webhook;
