@@ -67,7 +67,7 @@ pub(crate) enum Command {
     },
     /// Go back to the version before the last deployment. A second rollback undoes the first.
     #[command(
-        after_help = "A rollback of the first version returns to the application in apps.folder, or to no script."
+        after_help = "A rollback of the first version returns to the application in apps.folder, or to no script. Without a script, --reload ends the instances and disconnects their clients."
     )]
     Rollback {
         /// Application, such as chat.

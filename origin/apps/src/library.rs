@@ -41,6 +41,8 @@ struct Inner {
     /// The applications in the folder when it was last read; `None` as long as it cannot be read.
     listed: watch::Sender<Option<BTreeSet<String>>>,
     names: watch::Sender<BTreeSet<String>>,
+    /// The applications that have lost their script since this origin started.
+    withdrawn: Mutex<BTreeSet<String>>,
     /// Bytes and files of each application's folder.
     quota: (u64, u64),
     quotas: Mutex<BTreeMap<PathBuf, Quota>>,
@@ -66,6 +68,7 @@ impl Library {
             deployed: Mutex::default(),
             listed: watch::Sender::default(),
             names: watch::Sender::default(),
+            withdrawn: Mutex::default(),
             quota: (settings.disk, settings.files),
             quotas: Mutex::default(),
             allowed: Allowed::new(&settings.connect),
@@ -96,6 +99,11 @@ impl Library {
     /// The names of the applications.
     pub fn names(&self) -> watch::Receiver<BTreeSet<String>> {
         self.0.names.subscribe()
+    }
+
+    /// Whether an application has lost its script. Its instances may still run that script.
+    pub fn is_withdrawn(&self, app: &str) -> bool {
+        self.0.withdrawn.lock().contains(app)
     }
 
     /// Resolves when the folder has been read. Until then, any application may have a script.
@@ -163,6 +171,9 @@ impl Library {
                         .join(", "),
                     "applications with scripts"
                 );
+                let mut withdrawn = self.0.withdrawn.lock();
+                withdrawn.append(names);
+                withdrawn.retain(|it| !found.contains(it));
                 *names = found;
             }
             is_new

@@ -266,6 +266,11 @@ impl AppsService for Service {
             unload,
             instance,
         } = request.into_inner();
+        if self.apps.library().is_withdrawn(&name) && !unload {
+            // The instances that still run the old script end, and none starts again.
+            self.apps.unload(&name, "");
+            return Ok(Response::new(AppReloaded { instances: 0 }));
+        }
         if unload {
             let instances = self.apps.unload(&name, &instance);
             return Ok(Response::new(AppReloaded { instances }));

@@ -155,6 +155,23 @@ fn the_rollback_of_a_first_version_warns_that_none_is_deployed() {
 }
 
 #[test]
+fn a_reload_ends_the_instances_of_an_application_that_has_lost_its_script() {
+    let config = Settings::new(APPS);
+    let operated = Operated::start(&config);
+    operated.deploy(1);
+    let caller = operated.connect(0);
+    answers(&caller, 1);
+    let done = operated.app(&["rollback", "chat", "--reload"]);
+    let said = done.well("rollback").stdout;
+    assert!(said.contains("0 instances started again"), "{said}");
+    until("the client is disconnected", SOON, || {
+        caller.heard().iter().any(|line| line.starts_with("closed"))
+    });
+    let unknown = operated.app(&["reload", "caht"]).stderr;
+    assert!(unknown.contains("there is no application"), "{unknown}");
+}
+
+#[test]
 fn each_command_names_an_origin_that_does_not_answer() {
     let config = Settings::new(APPS);
     let mut operated = Operated::start(&config);
