@@ -27,6 +27,11 @@ impl Gate {
                 None => inspection.find_here(Code::OldKey, &name, &cause),
             };
         }
+        let missing = self.machine().missing_scripts();
+        for app in missing {
+            let cause = format!("The application {app} has no script, so its clients are refused.");
+            inspection.find_here(Code::ScriptMissing, &app, &cause);
+        }
         let closed = self.machine().closed_channels(CLOSED_SHOWN);
         for closed in closed {
             let (channel, cause) = match closed {

@@ -269,11 +269,13 @@ codes! {
         /// The [access rules](docs/access.md#rules) of an edge refuse every viewer of a public channel, or the tokens that a
         /// private channel admits.
         ChannelClosed "channel_closed" Warning "Allow play for the stream in the access rules, or change the channel's setting.",
+        /// An application that `access.needs_script` lists has no [script](docs/scripts.md#access), so its clients are refused.
+        ScriptMissing "script_missing" Warning "Deploy the script with selvage app deploy, or take the application out of access.needs_script.",
         /// A public port accepts the admin token without TLS.
         AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
         /// The [authorization webhook](docs/webhooks.md#authorization-webhook) or the key set for tokens does not answer.
         AuthorizationFailed "authorization_failed" Critical "Check the server that access.ask.url or access.tokens.key_url names.",
-        /// The [event webhook](docs/webhooks.md#event-webhook) accepts no events.
+        /// The [event webhook](docs/webhooks.md#event-webhook) accepts no events, or rejects one of them.
         WebhookFailed "webhook_failed" Warning "Check the server of events.url. Events are sent again by themselves.",
         /// The collector of [traces](docs/monitoring.md#traces) accepts no spans.
         TracesLost "traces_lost" Warning "Start the collector, or set trace.endpoint or OTEL_EXPORTER_OTLP_ENDPOINT to its port for OTLP over gRPC, usually 4317.",

@@ -48,6 +48,7 @@ rows! {
     a_webrtc_viewer_lacks_audio_or_a_client_does_not_reach_the_edge: webrtc::clients,
     a_backup_or_a_fallback_is_on_air_or_the_file_of_a_fallback_is_missing: sources,
     a_channel_off_air_lacks_an_image_ffmpeg_an_access_rule_or_its_current_key: wanted::off_air,
+    an_application_that_needs_a_script_has_none: wanted::script,
     a_backup_leaves_or_the_default_fallback_cannot_be_encoded: wanted::on_air,
     a_draining_edge_will_soon_disconnect_its_encoder: wanted::draining,
     a_push_is_refused_stalls_or_is_slow: jobs::pushes,

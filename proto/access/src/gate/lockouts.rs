@@ -1,5 +1,5 @@
-//! Finds the clients that the gate refuses although the operator probably wants them: encoders with an old key, and the viewers
-//! of a channel for which no access rule exists.
+//! Finds the clients that the gate refuses although the operator probably wants them: encoders with an old key, the viewers
+//! of a channel for which no access rule exists, and the clients of an application whose script is missing.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -73,6 +73,22 @@ impl Gate {
                     .map(Closed::ToTokens),
             });
         closed.take(most).collect()
+    }
+
+    /// The applications that `access.needs_script` names and that have no script. Empty until an origin has reported the scripts.
+    #[must_use]
+    pub fn missing_scripts(&self) -> Vec<String> {
+        let Some(scripts) = &self.scripts else {
+            return Vec::new();
+        };
+        let is_missing =
+            |app: &&String| *app != "*" && !scripts.contains(*app) && !self.deployed.contains(*app);
+        self.policy
+            .needs_script
+            .iter()
+            .filter(is_missing)
+            .cloned()
+            .collect()
     }
 
     pub(super) fn note_refused(&mut self, asked: &Asked, now: Now) {

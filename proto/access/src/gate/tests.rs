@@ -285,6 +285,7 @@ fn an_application_that_needs_a_script_refuses_everybody_until_it_has_one() {
         needs_script: vec!["chat".to_owned(), "shop".to_owned()],
         ..Policy::default()
     });
+    assert_eq!(gate.missing_scripts(), ["shop"]);
     for (path, expected) in [
         ("chat/a", "script"),
         ("shop/a", "Unavailable"),

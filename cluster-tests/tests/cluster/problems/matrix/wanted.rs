@@ -114,3 +114,18 @@ pub(super) fn draining(timeouts: Timeouts) {
     drop(camera);
     scene.all_end();
 }
+
+pub(super) fn script(timeouts: Timeouts) {
+    let plan = Plan::of(1, 1).with("[access]\nneeds_script = ['notes']\n");
+    let mut scene = Scene::start(timeouts, plan);
+    scene
+        .api
+        .must(r#"POST /apps/notes/deploy {"files": {"main.asc": "1;"}}"#);
+    scene.api.until("/problems", |it| len(&it["problems"]) == 0);
+
+    scene.fail();
+    scene.api.must("POST /apps/notes/rollback");
+    scene.begins("script_missing node edge-0", "notes");
+    scene.api.must("POST /apps/notes/rollback");
+    scene.all_end();
+}
