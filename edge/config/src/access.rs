@@ -17,9 +17,9 @@ pub use self::bitrate::Bitrate;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
-    /// Whether clients on other machines may publish and write without a key, unless a rule covers that action.
+    /// Whether clients on other machines may publish and write without a key, unless an access rule covers that action.
     pub open: bool,
-    /// Whether [local clients](docs/security.md#local-clients) may publish and write without a key, unless a rule
+    /// Whether [local clients](docs/security.md#local-clients) may publish and write without a key, unless an access rule
     /// covers that action. Turn this off behind a TCP proxy or a sidecar, whose clients all seem to be local.
     pub trust_loopback: bool,
     /// Applications whose HTTP viewers are not presented to the application's [script](docs/scripts.md#access).
@@ -28,15 +28,15 @@ pub struct Access {
     /// Applications that refuse new clients while they have no [script](docs/scripts.md#access), for example before the first
     /// deployment or after a restore. `*` stands for all applications.
     pub needs_script: Vec<String>,
-    /// Networks whose clients are refused. The refusal also covers pages and `/selvage/admin/`, whatever the rules allow. A ban does
+    /// Networks whose clients are refused. The refusal also covers pages and `/selvage/admin/`, whatever the access rules allow. A ban does
     /// not cover `/selvage/admin/`, so that you can lift a ban of your own address.
     pub refuse: Vec<String>,
-    /// Rules that allow actions. A request is allowed if it meets all conditions of one rule. Rules that are set in environment
+    /// Access rules, which allow actions. A request is allowed if it meets all conditions of one rule. Rules that are set in environment
     /// variables change only with a restart.
     pub allow: Vec<Allow>,
     /// [JSON Web Tokens](docs/access.md#tokens) that another server signs.
     pub tokens: TokenRules,
-    /// The [authorization webhook](docs/webhooks.md#authorization-webhook), which decides the requests that no rule and no token allows.
+    /// The [authorization webhook](docs/webhooks.md#authorization-webhook), which decides the requests that no access rule and no token allows.
     pub ask: Ask,
     /// Whether `objects.write` limits what clients may write.
     #[serde(skip)]
@@ -63,7 +63,7 @@ impl Default for Access {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct TokenRules {
-    /// The actions that require a token unless a rule allows them, such as `play`. The values are those of `access.allow.may`. A
+    /// The actions that require a token unless an access rule allows them, such as `play`. The values are those of `access.allow.may`. A
     /// token can allow `increment`, `append` or `presence` only if this list has `write` or that operation.
     pub about: Vec<May>,
     /// A file with the signer's public keys in PEM, with a JSON Web Key Set, or with shared secrets, one in each line. The edge
@@ -88,9 +88,9 @@ pub struct TokenRules {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Allow {
-    /// The actions that the rule allows.
+    /// The actions that the access rule allows.
     pub may: Vec<May>,
-    /// The streams or objects that the rule covers, such as `live`, `live/cam*` or `chat/*/messages`. The path must begin with these
+    /// The streams or objects that the access rule covers, such as `live`, `live/cam*` or `chat/*/messages`. The path must begin with these
     /// segments, so `room` also covers `room/x`. An object's path is application, instance and name.
     pub on: Option<String>,
     /// A key that the client must present. Use letters, digits, `-` and `_`. A client of shared objects can also send the key as an

@@ -19,15 +19,15 @@ use super::groups::Unusable;
 #[serde(default, deny_unknown_fields)]
 pub struct Jobs {
     /// Whether this edge is a [worker](docs/clustering.md#where-jobs-run), which runs jobs. Each new job goes to the worker with the
-    /// fewest jobs, and moves only when that worker drains or is lost. A rule in a configuration runs only at workers that have that
+    /// fewest jobs, and moves only when that worker drains or is lost. A job rule in a configuration runs only at workers that have that
     /// rule, so give all workers the same rules. Turn this key off at edges that an autoscaler removes, because each move breaks the
     /// connection of a push.
     pub worker: bool,
-    /// The [hosts](docs/security.md#allowed-hosts) that rules from the API, the console and commands may name. `*` allows all hosts.
+    /// The [hosts](docs/security.md#allowed-hosts) that job rules from the API, the console and commands may name. `*` allows all hosts.
     /// An entry is `example.com`, `example.com:1935`, `*.example.com` or `*`. The list also applies to redirects, and to every
     /// request for an HLS source. For rules in a configuration, it applies only to redirects of RTMP servers.
     pub hosts: Vec<String>,
-    /// Whether rules from the API, the console and commands may also name any host that the operator
+    /// Whether job rules from the API, the console and commands may also name any host that the operator
     /// [confirms](docs/security.md#allowed-hosts). A confirmation covers one rule and every port of its hosts, but not other hosts
     /// that the rule is redirected to.
     pub confirm_hosts: bool,
@@ -37,7 +37,7 @@ pub struct Jobs {
     #[serde(deserialize_with = "node::config::path")]
     pub ffmpeg: Option<PathBuf>,
     /// The maximum number of streams whose video this edge transcodes at a time. A conversion of video for WebRTC viewers takes a
-    /// free slot, and gives way to an operator's rule.
+    /// free slot, and gives way to an operator's job rule.
     pub transcodes: usize,
     /// Arguments of FFmpeg that replace those for x264. An example is `["-c:v", "h264_nvenc", "-forced-idr", "1"]`. The encoder must
     /// make an IDR frame at each forced key frame. No hardware encoder is tested.
@@ -57,7 +57,7 @@ pub struct Jobs {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Push {
-    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`. The default is the host with a hash,
+    /// The job rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`. The default is the host with a hash,
     /// which changes with the streams, the URL and the key.
     pub name: Option<String>,
     /// Required: a stream, or a pattern as in access rules, such as `live/*`. Every push rule that matches a stream applies.
@@ -79,7 +79,7 @@ pub struct Push {
     /// A file with the authorities that sign the destination's certificate, instead of those that browsers trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
-    /// A rendition that is sent instead of the source. If the stream lacks this quality, the push fails with the error `absent` after
+    /// A quality that is sent instead of the source. If the stream lacks this quality, the push fails with the error `absent` after
     /// 15 s.
     pub rendition: Option<String>,
     /// Whether [silence](docs/restream.md#during-the-broadcast) replaces missing audio, which it does unless this key is `false`. A
@@ -92,9 +92,9 @@ pub struct Push {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Pull {
-    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
+    /// The job rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// Required: a stream, or with `on_demand` also a pattern such as `live/*`. If several rules match a stream, only the rule for
+    /// Required: a stream, or with `on_demand` also a pattern such as `live/*`. If several job rules match a stream, only the rule for
     /// exactly that stream applies, or else the one with the longest pattern. Two clusters may pull from each other. A stream that is
     /// published locally is not pulled, and an encoder can move to the other cluster about 10 s after it has left.
     pub streams: String,
@@ -135,19 +135,19 @@ pub struct Pull {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Renditions {
-    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
+    /// The job rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// Required: a stream, or a pattern such as `live/*`. If several rules match a stream, only the rule for exactly that stream
+    /// Required: a stream, or a pattern such as `live/*`. If several job rules match a stream, only the rule for exactly that stream
     /// applies, or else the one with the longest pattern.
     pub streams: String,
-    /// The renditions that FFmpeg makes: `true` for the [default ladder](docs/qualities.md#let-the-server-make-the-qualities), or a
+    /// The qualities that FFmpeg makes: `true` for the [default ladder](docs/qualities.md#let-the-server-make-the-qualities), or a
     /// list of your own. One FFmpeg makes all qualities of a stream, whether or not anybody watches. Qualities are progressive H.264
     /// with 8 bits and the source's frame rate, key frames and audio. HDR is not tone-mapped.
     pub transcode: Transcode,
     /// Whether FFmpeg [converts audio](docs/qualities.md#convert-audio) that HLS cannot carry. Transcoding includes this conversion.
     /// While audio is converted, further tracks and publishes are not listed in HLS.
     pub convert_audio: bool,
-    /// Publishes whose names have these endings are [renditions of the stream](docs/qualities.md#separate-streams). These publishes
+    /// Publishes whose names have these endings are [qualities of the stream](docs/qualities.md#separate-streams). These publishes
     /// get the audio of the main stream. In a channel, they are as private as the channel, and are not recorded.
     pub suffixes: Vec<String>,
     /// The [language tags](docs/qualities.md#languages) of the audio tracks.
@@ -158,9 +158,9 @@ pub struct Renditions {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Fallback {
-    /// The rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
+    /// The job rule's name in the status and in metrics: up to 64 letters, digits, `.`, `-` and `_`.
     pub name: Option<String>,
-    /// Required: a stream, or a pattern such as `live/*`. If several rules match a stream, only the rule for exactly that stream
+    /// Required: a stream, or a pattern such as `live/*`. If several job rules match a stream, only the rule for exactly that stream
     /// applies, or else the one with the longest pattern.
     pub streams: String,
     /// A VOD file that is played in a loop, such as `vod/break`. The name may also be a recording, of which viewers get only the
@@ -188,15 +188,15 @@ pub struct Fallback {
 pub enum Transcode {
     /// The default one, or none.
     Default(bool),
-    /// These renditions.
+    /// These qualities.
     Rungs(Vec<Rung>),
 }
 
-/// A transcoded rendition.
+/// A transcoded quality.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Rung {
-    /// The rendition's name in URLs; by default its height and `p`, such as `720p`.
+    /// The quality's name in URLs; by default its height and `p`, such as `720p`.
     pub name: Option<String>,
     /// The length of the video's shorter side, in pixels.
     pub height: u16,

@@ -78,17 +78,17 @@ pub struct Config {
     pub groups: Vec<Group>,
     /// How this edge runs [jobs](docs/clustering.md#where-jobs-run): pushes, pulls, transcodes and fallbacks.
     pub jobs: Jobs,
-    /// Rules that [send streams to other servers](docs/restream.md).
+    /// Job rules that [send streams to other servers](docs/restream.md).
     pub push: Vec<Push>,
-    /// Rules that [publish streams of other servers, cameras and SRT encoders](docs/cameras.md).
+    /// Job rules that [publish streams of other servers, cameras and SRT encoders](docs/cameras.md).
     pub pull: Vec<Pull>,
-    /// Rules that give streams [several qualities](docs/qualities.md).
+    /// Job rules that give streams [several qualities](docs/qualities.md).
     pub renditions: Vec<Renditions>,
-    /// Rules for the [fallback](docs/fallback.md#add-a-fallback) that viewers see while no encoder sends. A rule without
+    /// Job rules for the [fallback](docs/fallback.md#add-a-fallback) that viewers see while no encoder sends. A rule without
     /// `file`, `image` and `stream` shows a neutral image.
     pub fallback: Vec<Fallback>,
     /// [Who may publish, play, read and write](docs/access.md). Everybody may play and read the streams and objects
-    /// that no rule covers.
+    /// that no access rule covers.
     pub access: Access,
     /// How streams are delivered to viewers.
     pub play: Play,
@@ -157,7 +157,7 @@ pub struct Http {
     /// never listed.
     pub console: bool,
     /// Other web origins, such as `https://www.example.com`, whose pages may [connect to the
-    /// edge](docs/shared-objects.md#put-the-page-on-a-real-server) and use [rules by network](docs/security.md#what-can-go-wrong).
+    /// edge](docs/shared-objects.md#put-the-page-on-a-real-server) and use [access rules by network](docs/security.md#what-can-go-wrong).
     /// `*` allows all. A rule with only `from` does not apply to requests from other web origins, because any page could otherwise
     /// read what its visitor's network may see.
     pub pages: Vec<String>,

@@ -64,12 +64,12 @@ pub struct Record {
     #[serde(with = "node::config::duration")]
     pub max_age: Duration,
     /// The maximum size of all recordings at this origin. Above it, the oldest segments are removed. `0` means no limit. The trash is
-    /// emptied first. This limit also removes segments that a rule or a channel keeps. If no origin has room, the oldest segments
+    /// emptied first. This limit also removes segments that `record.rules` or a channel keeps. If no origin has room, the oldest segments
     /// have fewer copies, and `selvage cluster wait` does not count those copies as missing.
     #[serde(with = "node::config::bytes")]
     pub max_size: u64,
-    /// [Other settings for some streams](docs/recordings.md#record-streams-without-a-channel). The first rule that matches a stream
-    /// applies. Keys that a rule does not set are taken from the table `record`. All origins need the same rules.
+    /// [Other settings for some streams](docs/recordings.md#record-streams-without-a-channel). The first entry that matches a stream
+    /// applies. Keys that an entry does not set are taken from the table `record`. All origins need the same list.
     pub rules: Vec<RuleSettings>,
 }
 
@@ -159,11 +159,11 @@ fn patterns(streams: &[String]) -> Result<Vec<Pattern>, Invalid> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct RuleSettings {
-    /// The streams of this rule, such as `live/cam*`. These streams are always recorded.
+    /// The streams of this entry, such as `live/cam*`. These streams are always recorded.
     pub streams: Vec<String>,
     /// Replaces `record.max_age` for these streams.
     pub max_age: Option<Time>,
-    /// The files that origins make from the recordings of a rule's streams.
+    /// The files that origins make from the recordings of an entry's streams.
     pub files: RuleFiles,
 }
 

@@ -118,7 +118,7 @@ pub enum Request {
     },
     /// Stores a persistent shared object of an application.
     Import(Box<Import>),
-    /// The rules for pushes, pulls and renditions, with their jobs.
+    /// The rules for pushes, pulls and qualities, with their jobs.
     Jobs,
     /// Adds such a rule, or replaces the one with its name.
     AddRule(Box<Definition>),

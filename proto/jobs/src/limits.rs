@@ -34,7 +34,7 @@ pub const WAITING_MAX: usize = 1_024;
 /// Bytes of a URL, and of a key. Signed URLs have some hundred.
 pub const URL_MAX: usize = 2_048;
 
-/// URLs of one pull, and entries in each list of a rule for renditions.
+/// URLs of one pull, and entries in each list of a job rule for qualities.
 pub const LIST_MAX: usize = 8;
 
 /// How often an edge reports while the cluster has rules.

@@ -88,10 +88,10 @@ pub struct RuleOptions {
     /// Renditions with the default ladder, or with these rungs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transcode: Option<Transcode>,
-    /// A rendition with AAC, if HLS cannot carry the audio.
+    /// A quality with AAC, if HLS cannot carry the audio.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub convert_audio: Option<bool>,
-    /// Publishes with these endings are renditions.
+    /// Publishes with these endings are qualities.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub suffixes: Vec<Text>,
     /// Language tags of the audio tracks, in their order.
@@ -146,7 +146,7 @@ pub struct PushOptions(pub RuleOptions);
 )))]
 pub struct PullOptions(pub RuleOptions);
 
-/// [`RuleOptions`], of which the document lists those of renditions.
+/// [`RuleOptions`], of which the document lists those of qualities.
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[cfg_attr(test, schemars(extend("only" = ["transcode", "convert_audio", "suffixes", "languages"])))]

@@ -56,7 +56,7 @@ pub struct Job {
     pub bytes: u64,
     /// How often a slow destination has missed frames.
     pub skips: u64,
-    /// How far renditions are behind their source.
+    /// How far qualities are behind their source.
     pub lag_ms: u64,
     pub srt: Option<SrtLink>,
     /// The last failure, also if the job runs again.

@@ -255,7 +255,7 @@ routes! {
     DELETE "/channels/{name}/camera" RemoveChannelCamera { path(name: ChannelName) } -> Done
         => |it| Ok(Request::Channel(it.name, ChannelRequest::RemoveRules(Kind::Pull)));
 
-    /// Set the renditions of the channel's stream
+    /// Set the qualities of the channel's stream
     ///
     /// `transcode` and `convert_audio` are true by default.
     POST "/channels/{name}/qualities" SetChannelQualities { path(name: ChannelName) body(RenditionOptions) } -> response::AddedRule
@@ -460,7 +460,7 @@ routes! {
 
     // Jobs.
 
-    /// Rules for pushes, pulls and renditions, with their jobs and without their secrets
+    /// Rules for pushes, pulls and qualities, with their jobs and without their secrets
     GET "/jobs" ListJobs {} -> response::Rules
         => |_| Ok(Request::Jobs);
 
