@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use model::{FourCc, Kind, Secret};
 
-use crate::{Call, Endpoint, Identity, Media, Offer, Output, Peer, Role, stun};
+use crate::{Call, Endpoint, Identity, Media, Offer, Output, Peer, Role, av1, stun};
 
 const CLIENT: Endpoint = Endpoint::Udp(std::net::SocketAddr::V4(std::net::SocketAddrV4::new(
     std::net::Ipv4Addr::new(192, 0, 2, 1),
@@ -38,10 +38,10 @@ pub fn offer(input: &[u8]) {
 
 /// Connects a client to a server, and gives the server further packets from the client's address. The first byte chooses the role.
 /// Each step then has a byte whose lowest bit lets the two exchange packets, and a packet with a byte for its length. A publisher
-/// also sends that packet as a frame. Returns how many frames the server has got.
+/// also sends that packet as a frame, and each packet is cut as a frame of AV1. Returns how many frames the server has got.
 ///
 /// # Panics
-/// The connection never rests.
+/// The connection never rests, or a payload of AV1 is too long.
 #[must_use]
 pub fn packets(input: &[u8]) -> Option<usize> {
     let (mode, mut rest) = input.split_first()?;
@@ -56,6 +56,7 @@ pub fn packets(input: &[u8]) -> Option<usize> {
         let (packet, after) = after.split_at(after.len().min(length.into()));
         (rest, now) = (after, now + Duration::from_millis(pause.into()));
         let _ = (stun::session_of(packet), identity.has_signed(packet));
+        assert!(av1::packetize(packet, 32).iter().all(|it| it.len() <= 32));
         server.handle_packet(CLIENT, packet, now);
         ticks += 3_000;
         if role == Role::Publisher {

@@ -16,6 +16,7 @@
 //! certificate, which `GStreamer` has from release 1.28 on. Firefox needs `OpenH264`.
 
 mod answer;
+mod av1;
 mod crypto;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]

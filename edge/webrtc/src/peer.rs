@@ -82,12 +82,16 @@ pub struct Peer {
 /// because `str0m` does not expose its sequence numbers, so this crate could not continue them.
 #[derive(Clone, Copy)]
 enum Numbering {
-    /// This crate, which can cut only H.264 and Opus. It has sent so many packets.
+    /// This crate, which can cut only Opus and the [`OWN_VIDEO`]. It has sent so many packets.
     Own(u64),
     Library,
 }
 
 const H264: FourCc = FourCc(*b"avc1");
+const AV1: FourCc = FourCc(*b"av01");
+
+/// The video codecs that this crate packetizes.
+const OWN_VIDEO: [FourCc; 2] = [H264, AV1];
 
 /// A packet to send or an event of the connection, as [`Peer::poll`] returns it.
 #[derive(Debug)]
@@ -277,8 +281,8 @@ impl Peer {
         let (mid, Some(payload_type)) = (*mid, format.map(str0m::format::PayloadParams::pt)) else {
             return;
         };
-        let (is_audio, is_h264) = (media.kind == Kind::Audio, media.codec == H264);
-        let first = if is_audio || is_h264 {
+        let is_audio = media.kind == Kind::Audio;
+        let first = if is_audio || OWN_VIDEO.contains(&media.codec) {
             Numbering::Own(0)
         } else {
             Numbering::Library
@@ -294,8 +298,10 @@ impl Peer {
         };
         let payloads = if is_audio {
             Payloads::from([Arc::from(&media.data[..])])
-        } else if is_h264 {
+        } else if media.codec == H264 {
             payloads::of_h264(media.data, for_rtp)
+        } else if media.codec == AV1 {
+            payloads::of_av1(media.data)
         } else {
             return;
         };
@@ -350,10 +356,13 @@ impl Peer {
         }
     }
 
-    /// Whether video has begun as H.264. It cannot change its codec then.
+    /// The only codecs that the video can have from now on, if its first frame has narrowed the choice.
     #[must_use]
-    pub const fn keeps_to_h264(&self) -> bool {
-        matches!(self.numberings[0], Some(Numbering::Own(_)))
+    pub const fn remaining_codecs(&self) -> Option<&'static [FourCc]> {
+        match self.numberings[0] {
+            Some(Numbering::Own(_)) => Some(&OWN_VIDEO),
+            Some(Numbering::Library) | None => None,
+        }
     }
 
     /// How many packets a viewer has expected and missed, by its reports of some seconds ago. Only differences have a meaning.

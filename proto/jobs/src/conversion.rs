@@ -222,9 +222,9 @@ impl Needs {
         self.offered[0].contains(&H264)
     }
 
-    /// The viewer takes no other video than H.264 from now on.
-    pub fn keep_to_h264(&mut self) {
-        self.offered[0].retain(|it| *it == H264);
+    /// The viewer takes no other video codecs than these from now on.
+    pub fn keep_to(&mut self, codecs: &[FourCc]) {
+        self.offered[0].retain(|it| codecs.contains(it));
     }
 
     /// Why a conversion of a [lacking](Self::lacks) track would not help.

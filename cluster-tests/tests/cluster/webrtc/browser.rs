@@ -122,6 +122,26 @@ mod needs_system {
     }
 
     #[test]
+    fn chromium_plays_av1_and_vp9_without_a_conversion() {
+        let site = site(1, 1, "[webrtc]\nconvert = 'none'\n");
+        let _encoders = [(Fixture::Av1, "av1"), (Fixture::Vp9, "vp9")]
+            .map(|(fixture, name)| peer::publish(fixture, &site.cluster.url(0, "live", name)));
+        let script = format!(
+            r#"for (const name of ["av1", "vp9"]) {{
+                const page = await browser.newPage();
+                await page.goto(`http://{}/live/${{name}}#webrtc`);
+                await page.waitForFunction(() => {{
+                    const video = document.querySelector("video");
+                    return video.srcObject && video.getVideoPlaybackQuality().totalVideoFrames > 50;
+                }}, null, {{ polling: 100 }});
+                await page.close();
+            }}"#,
+            site.public(0)
+        );
+        browse(&script).wait(3 * PLAYER).well("the pages");
+    }
+
+    #[test]
     fn the_quality_follows_the_bandwidth() {
         let rule =
             "[[renditions]]\nstreams = 'live/a'\ntranscode = [{ height = 48, bitrate = '100k' }]\n";

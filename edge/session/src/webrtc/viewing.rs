@@ -407,8 +407,8 @@ impl Viewing {
             self.playout.profile(),
             now.checked_sub(sample.age).unwrap_or(now),
         );
-        if peer.keeps_to_h264() {
-            self.needs.keep_to_h264();
+        if let Some(codecs) = peer.remaining_codecs() {
+            self.needs.keep_to(codecs);
         }
     }
 }

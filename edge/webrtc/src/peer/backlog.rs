@@ -1,4 +1,4 @@
-//! Paces the video that `str0m` packetizes itself: HEVC, VP9 and AV1.
+//! Paces the video that `str0m` packetizes itself: HEVC and VP9.
 //!
 //! `str0m` sends all packets of such a frame at once, so they wait here, already encrypted.
 

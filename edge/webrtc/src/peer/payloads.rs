@@ -1,4 +1,4 @@
-//! Cuts H.264 into the payloads of RTP packets, once for all viewers on a thread. They then also share what they keep for repairs.
+//! Cuts H.264 and AV1 into the payloads of RTP packets, once for all viewers on a thread. They then also share what they keep for repairs.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -24,13 +24,24 @@ thread_local! {
 
 /// Returns the RTP payloads of a frame. `for_rtp` adds start codes to the frame, and is called only if the frame is not cached.
 pub(super) fn of_h264(frame: Bytes, for_rtp: impl FnOnce(&[u8]) -> Vec<u8>) -> Payloads {
+    shared(frame, |frame| {
+        let cut = H264Packetizer::default().packetize(PAYLOAD_MAX, &for_rtp(frame));
+        cut.unwrap_or_default()
+    })
+}
+
+/// Returns the RTP payloads of a temporal unit.
+pub(super) fn of_av1(frame: Bytes) -> Payloads {
+    shared(frame, |frame| crate::av1::packetize(frame, PAYLOAD_MAX))
+}
+
+fn shared(frame: Bytes, cut: impl FnOnce(&[u8]) -> Vec<Vec<u8>>) -> Payloads {
     RECENT.with_borrow_mut(|recent| {
         let is_same = |known: &Bytes| known.as_ptr_range() == frame.as_ptr_range();
         if let Some((_, payloads)) = recent.iter().find(|it| is_same(&it.0)) {
             return payloads.clone();
         }
-        let cut = H264Packetizer::default().packetize(PAYLOAD_MAX, &for_rtp(&frame));
-        let payloads: Payloads = cut.into_iter().flatten().map(Arc::from).collect();
+        let payloads: Payloads = cut(&frame).into_iter().map(Arc::from).collect();
         let mut bytes = frame.len();
         let fitting = recent.iter().take(FRAMES_MAX - 1).take_while(|it| {
             bytes += it.0.len();
