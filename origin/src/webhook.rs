@@ -14,7 +14,6 @@ use node::http::ClientSettings;
 use node::problems::{LastError, Problems};
 use node::shutdown::Drain;
 use problems::{Answer, Attempt, Code, Event, Fate};
-use reqwest::StatusCode;
 use reqwest::header::CONTENT_TYPE;
 use sha2::Sha256;
 use tracing::warn;
@@ -67,8 +66,8 @@ impl Webhook {
         loop {
             learned.mark_unchanged();
             let wait = match problems.with(problems::Node::next_attempt) {
-                Some(Attempt { event, after }) if after.is_zero() || stop.is_draining() => {
-                    let answer = self.attempt(&event, &problems, &error).await;
+                Some(attempt) if attempt.after.is_zero() || stop.is_draining() => {
+                    let answer = self.attempt(&attempt, &problems, &error).await;
                     if answer != Answer::Accepted && stop.is_draining() {
                         return;
                     }
@@ -89,19 +88,17 @@ impl Webhook {
         }
     }
 
-    /// Sends an event, and gives the result to `problems`. `error` describes the failure until the oldest event is done with.
-    async fn attempt(&self, event: &Event, problems: &Problems, error: &LastError) -> Answer {
-        let sent = self.send(event).await;
-        let answer =
-            (sent.as_ref()).map_or(Answer::Unavailable, |it| Answer::of_status(it.as_u16()));
-        let why = sent.map_or_else(|why| why, |it| format!("it answers with status {it}"));
-        let (id, kind) = (event.id(), event.what["type"].as_str().unwrap_or_default());
-        match (
-            problems.with(|node, now| node.handle_answer(event, answer, now)),
-            answer,
-        ) {
-            (Fate::Delivered, _) => error.set(None),
-            (Fate::GivenUp, _) => {
+    /// Sends an event, and gives the result to `problems`. `error` says why the oldest event still waits.
+    async fn attempt(&self, attempt: &Attempt, problems: &Problems, error: &LastError) -> Answer {
+        let event = &attempt.event;
+        let (answer, why) = self
+            .send(event)
+            .await
+            .unwrap_or_else(|why| (Answer::Unavailable, why));
+        let (id, kind) = (event.id(), event.kind());
+        match problems.with(|node, now| node.handle_answer(event, answer, now)) {
+            Fate::Delivered => error.set(None),
+            Fate::GivenUp => {
                 warn!(
                     id,
                     kind,
@@ -110,20 +107,24 @@ impl Webhook {
                 );
                 error.set(None);
             }
-            (Fate::Pending, Answer::Accepted) => {}
-            (Fate::Pending, Answer::Rejected) => {
-                error.set(Some(format!(
-                    "The event webhook rejects an event of the type {kind}: {why}."
-                )));
-            }
-            (Fate::Pending, Answer::Unavailable) => {
-                error.set(Some(format!("The event webhook takes no events: {why}.")));
-            }
+            Fate::Pending if attempt.is_overtaking => {}
+            Fate::Pending => error.set(Some(match answer {
+                Answer::Rejected => {
+                    format!("The event webhook has not taken the event {id} ({kind}): {why}.")
+                }
+                Answer::Accepted | Answer::Unavailable => {
+                    format!("The event webhook takes no events: {why}.")
+                }
+            })),
         }
         answer
     }
 
-    async fn send(&self, event: &Event) -> Result<StatusCode, String> {
+    /// Returns the answer, and its description for an operator.
+    ///
+    /// # Errors
+    /// No request has reached the webhook.
+    async fn send(&self, event: &Event) -> Result<(Answer, String), String> {
         let (id, body) = (event.id(), event.show().to_string());
         // The secret may have been replaced.
         let file = self.secret_file.clone();
@@ -144,12 +145,18 @@ impl Webhook {
             request = request.header("webhook-signature", signature(signer, &id, time, &body));
         }
         // The URL may have a password.
-        let response = request
-            .body(body)
-            .send()
-            .await
-            .map_err(|it| chain(&it.without_url()))?;
-        Ok(response.status())
+        let sent = request.body(body).send().await;
+        match sent
+            .map(|it| it.status())
+            .map_err(reqwest::Error::without_url)
+        {
+            Ok(status) => Ok((
+                Answer::of_status(status.as_u16()),
+                format!("it answers with status {status}"),
+            )),
+            Err(error) if error.is_connect() => Err(chain(&error)),
+            Err(error) => Ok((Answer::Rejected, chain(&error))),
+        }
     }
 }
 

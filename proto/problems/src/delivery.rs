@@ -22,6 +22,9 @@ const REJECTIONS_TO_OVERTAKE: usize = 3;
 /// So many rejections take about a minute. A webhook that fails at random hardly ever rejects one event so often.
 const REJECTIONS_TO_GIVE_UP: usize = 10;
 
+/// The same for an event that has failed to overtake, if one of its type was given up. Otherwise such events would pile up.
+const REJECTIONS_TO_GIVE_UP_ALIKE: usize = 3;
+
 /// The next request to the webhook.
 #[derive(Clone, Debug)]
 pub struct Attempt {
@@ -29,6 +32,8 @@ pub struct Attempt {
     pub event: Event,
     /// How long to wait before sending. A new event may end the wait, so ask again then.
     pub after: Duration,
+    /// An earlier event is still waiting.
+    pub is_overtaking: bool,
 }
 
 /// The result of an [`Attempt`].
@@ -36,9 +41,9 @@ pub struct Attempt {
 pub enum Answer {
     /// The webhook has taken the event.
     Accepted,
-    /// The webhook has answered with an error that may be about this event.
+    /// The request has failed in a way that this event may have caused: with an error, a broken connection or a timeout.
     Rejected,
-    /// The webhook has not answered, or is overloaded.
+    /// The webhook cannot be reached, or asks for a pause.
     Unavailable,
 }
 
@@ -49,7 +54,7 @@ pub enum Fate {
     Delivered,
     /// The event will be sent again.
     Pending,
-    /// The webhook has rejected the event for a minute and has accepted a later one. The event is not sent again.
+    /// The webhook keeps rejecting the event, and has accepted a later one. The event is not sent again.
     GivenUp,
 }
 
@@ -67,6 +72,10 @@ pub(crate) struct Attempts {
     tried: Cursor,
     /// The overtaking events that the webhook has taken.
     accepted: BTreeSet<EventKey>,
+    /// The types of the events that were given up, unless the webhook has accepted that type since.
+    hopeless: BTreeSet<String>,
+    /// The last request has reached the webhook, whichever event it had.
+    is_available: bool,
 }
 
 /// The attempts with the oldest event.
@@ -77,8 +86,6 @@ struct Retries {
     rejections: usize,
     /// The uptime of the next attempt.
     due: Duration,
-    /// The webhook has answered the last request, whichever event that had.
-    is_available: bool,
     /// The webhook has accepted a later event since the last failure of this one.
     is_overtaken: bool,
 }
@@ -89,7 +96,7 @@ impl Answer {
     pub const fn of_status(status: u16) -> Self {
         match status {
             200..=299 => Self::Accepted,
-            408 | 429 | 502..=504 => Self::Unavailable,
+            429 | 503 => Self::Unavailable,
             _ => Self::Rejected,
         }
     }
@@ -109,8 +116,8 @@ impl Attempts {
 
     /// If an event may overtake the oldest one: the position after which to look for that event.
     pub(crate) fn overtaking_after(&self, delivered: &Cursor) -> Option<Cursor> {
-        let is_stuck = self.oldest.rejections >= REJECTIONS_TO_OVERTAKE && self.oldest.is_available;
-        (is_stuck && self.accepted.len() < EVENTS_MAX).then(|| {
+        let is_stuck = self.oldest.rejections >= REJECTIONS_TO_OVERTAKE || self.ahead() > 0;
+        (is_stuck && self.is_available && self.accepted.len() < EVENTS_MAX).then(|| {
             let mut cursor = delivered.clone();
             for (source, number) in self.tried.positions().chain([self.oldest.event]) {
                 cursor.raise(source, number);
@@ -126,9 +133,12 @@ impl Attempts {
         uptime: Duration,
     ) -> Fate {
         let oldest = &mut self.oldest;
-        oldest.is_available = answer != Answer::Unavailable;
+        self.is_available = answer != Answer::Unavailable;
+        if answer == Answer::Accepted {
+            self.hopeless.remove(event.kind());
+        }
         if key(event) != oldest.event {
-            if oldest.is_available {
+            if self.is_available {
                 self.tried.pass(event);
             }
             if answer == Answer::Accepted {
@@ -141,9 +151,15 @@ impl Attempts {
         oldest.failures += 1;
         oldest.rejections += usize::from(answer == Answer::Rejected);
         oldest.due = uptime + RETRIES.after(oldest.failures);
+        let has_failed_to_overtake =
+            event.number <= self.tried.of(event.source) && !self.accepted.is_empty();
+        let is_alike = has_failed_to_overtake && self.hopeless.contains(event.kind());
+        let is_hopeless = is_overtaken && oldest.rejections >= REJECTIONS_TO_GIVE_UP
+            || is_alike && oldest.rejections >= REJECTIONS_TO_GIVE_UP_ALIKE;
         match answer {
             Answer::Accepted => Fate::Delivered,
-            Answer::Rejected if is_overtaken && oldest.rejections >= REJECTIONS_TO_GIVE_UP => {
+            Answer::Rejected if is_hopeless => {
+                self.hopeless.insert(event.kind().to_owned());
                 Fate::GivenUp
             }
             Answer::Rejected | Answer::Unavailable => Fate::Pending,

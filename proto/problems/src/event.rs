@@ -142,6 +142,12 @@ impl Event {
         format!("{:x}-{}", self.source, self.number)
     }
 
+    /// The field `type`, such as `stream.began`.
+    #[must_use]
+    pub fn kind(&self) -> &str {
+        self.what["type"].as_str().unwrap_or_default()
+    }
+
     /// The event as clients and the webhook get it.
     #[must_use]
     pub fn show(&self) -> Value {

@@ -310,8 +310,13 @@ impl Node {
         let cursor = self.attempts.overtaking_after(&self.delivered);
         let cursor = cursor.filter(|_| !after.is_zero());
         let overtaking = cursor.and_then(|it| self.lacking(&it, 1, now).next());
+        let is_overtaking = overtaking.is_some();
         let (event, after) = overtaking.map_or((event, after), |it| (it, Duration::ZERO));
-        Some(Attempt { event, after })
+        Some(Attempt {
+            event,
+            after,
+            is_overtaking,
+        })
     }
 
     /// The newest [`EVENTS_MAX`] events that the webhook lacks and that no other origin would send. The driver stores them.

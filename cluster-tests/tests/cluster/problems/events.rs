@@ -27,14 +27,15 @@ const FOLLOWER: &str = r#"
     }
 "#;
 
-/// Prints each event whose signature is right, and ends at a wrong one. A fourth argument names a type of event that fails.
+/// Prints each event whose signature is right, and ends at a wrong one. The handler for the type of event in a fourth argument
+/// crashes.
 const BACK_OFFICE: &str = r#"
     const [host, port, secret, failing] = process.argv.slice(1);
     const webhook = new (require("standardwebhooks").Webhook)(secret);
     require("http").createServer(async (request, response) => {
         const body = await require("stream/consumers").text(request).catch(() => null);
         if (body !== null) {
-            if (JSON.parse(body).type === failing) return response.writeHead(500).end();
+            if (JSON.parse(body).type === failing) return request.socket.destroy();
             console.log(JSON.stringify(webhook.verify(body, request.headers)));
         }
         response.writeHead(204).end();
@@ -171,7 +172,7 @@ fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_
 
     valve.set(Flow::Closed);
     record(edge, "rec", "record", 1);
-    scene.begins("webhook_failed node origin-0", "takes no events");
+    scene.begins("webhook_failed node origin-0", "The event webhook");
     valve.set(Flow::Open);
     scene.all_end();
     has(&[
@@ -213,8 +214,7 @@ fn an_event_that_the_webhook_rejects_holds_up_no_others() {
     let site = plan.start();
     let has = |wanted: &dyn Fn(&Value) -> bool| printed(&office).iter().any(wanted);
     site.edges[0].until("/problems", |it| {
-        it.to_string()
-            .contains("rejects an event of the type origin.started")
+        it.to_string().contains("(origin.started)")
     });
     record(site.public(0), "a", "record", 1);
     until("the later events have arrived", PLAYER, || {

@@ -47,7 +47,7 @@ impl Origin {
     /// `status` gives the webhook's answer to an event.
     fn run(&mut self, seconds: u64, status: impl Fn(u64) -> u16) {
         for _ in 0..2 * seconds {
-            while let Some(Attempt { event, after }) = self.node.next_attempt(self.now)
+            while let Some(Attempt { event, after, .. }) = self.node.next_attempt(self.now)
                 && after.is_zero()
             {
                 let answer = Answer::of_status(status(event.number));
@@ -100,13 +100,36 @@ fn an_event_is_given_up_only_right_after_the_webhook_has_accepted_a_later_one() 
 
 #[test]
 fn a_webhook_that_fails_for_all_events_gets_them_in_order_afterwards() {
-    for (status, overtaking) in [(400, 99), (401, 99), (500, 99), (429, 0), (503, 0)] {
+    for (status, overtaking) in [
+        (400, 99),
+        (401, 99),
+        (500, 99),
+        (502, 99),
+        (429, 0),
+        (503, 0),
+    ] {
         let mut origin = Origin::with_events(100);
         origin.run(3_600, |_| status);
         assert_eq!(origin.requests, 364 + overtaking, "{status}");
         origin.run(11, |_| 200);
         assert_eq!(origin.accepted, Vec::from_iter(1..=100), "{status}");
     }
+}
+
+#[test]
+fn events_of_a_rejected_type_do_not_pile_up() {
+    let mut origin = Origin::with_events(0);
+    let ended = Happening::RecordingEnded {
+        stream: "live/a".to_owned(),
+        epoch: 1,
+    };
+    for _ in 0..360 {
+        origin.node.record(&ended, Tracing::default(), origin.now);
+        origin.record();
+        origin.run(10, |number| if number % 2 == 1 { 400 } else { 200 });
+        assert!(origin.waiting().len() <= 20, "{:?}", origin.waiting());
+    }
+    assert_eq!(origin.accepted, Vec::from_iter((2..=720).step_by(2)));
 }
 
 proptest! {
