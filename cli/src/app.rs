@@ -26,6 +26,9 @@ pub(crate) enum Command {
         admin: Admin,
     },
     /// Start the instances of an application again, with its newest files. Clients stay connected.
+    #[command(
+        after_help = "If the script was removed, the command ends the instances and disconnects their clients."
+    )]
     Reload {
         /// Application, such as chat.
         app: String,
@@ -191,9 +194,14 @@ async fn reload(app: &str, admin: &Admin) -> Result<Answer<Reloaded>, Failure> {
 }
 
 fn restarted(app: &str, answer: &Reloaded) -> String {
-    let count = answer.instances;
-    let instances = if count == 1 { "instance" } else { "instances" };
-    format!("{app}: {count} {instances} started again\n")
+    let counted = |count| format!("{count} instance{}", if count == 1 { "" } else { "s" });
+    match answer.ended {
+        0 => format!("{app}: {} started again\n", counted(answer.instances)),
+        ended => format!(
+            "{app}: {} without a script ended; their clients are disconnected\n",
+            counted(ended)
+        ),
+    }
 }
 
 /// Prints the result of a deployment or a rollback, and reloads the application if that is wanted.

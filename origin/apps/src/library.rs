@@ -145,7 +145,8 @@ impl Library {
         version.unwrap_or_default()
     }
 
-    fn look(&self) {
+    /// Reads the folder now. Blocks.
+    pub fn look(&self) {
         let listed = match self.0.folder.as_ref().map(|folder| (folder, find(folder))) {
             None => Some(BTreeSet::new()),
             Some((_, Ok(found))) => Some(found),

@@ -66,7 +66,10 @@ impl Running {
             tokio::join!(self.apps.reload(Request::new(reload.clone())), others);
         answers.push((self.raft.name().to_owned(), own));
         let counts = answers.into_iter().map(|(origin, answer)| {
-            let count = answer.map(|it| it.into_inner().instances);
+            let count = answer.map(tonic::Response::into_inner).map(|it| Reloaded {
+                instances: it.instances,
+                ended: it.ended,
+            });
             (origin, count.map_err(Error::from))
         });
         api::apps::reloaded(&app, counts.collect())

@@ -266,14 +266,23 @@ impl AppsService for Service {
             unload,
             instance,
         } = request.into_inner();
-        if self.apps.library().is_withdrawn(&name) && !unload {
-            // The instances that still run the old script end, and none starts again.
-            self.apps.unload(&name, "");
-            return Ok(Response::new(AppReloaded { instances: 0 }));
-        }
         if unload {
             let instances = self.apps.unload(&name, &instance);
-            return Ok(Response::new(AppReloaded { instances }));
+            return Ok(Response::new(AppReloaded {
+                instances,
+                ended: 0,
+            }));
+        }
+        // The operator may have added or removed the script a moment ago.
+        let library = self.apps.library().clone();
+        let looked = node::task::spawn_blocking(move || library.look()).await;
+        looked.map_err(|error| Status::internal(error.to_string()))?;
+        if self.apps.library().is_withdrawn(&name) {
+            let ended = self.apps.unload(&name, "");
+            return Ok(Response::new(AppReloaded {
+                instances: 0,
+                ended,
+            }));
         }
         let missing = || Status::not_found(format!("there is no application {name:?}"));
         let app = AppName::new(&name).map_err(|_| missing())?;
@@ -284,7 +293,10 @@ impl AppsService for Service {
         // It reads files, and evaluates them.
         let reloaded = node::task::spawn_blocking(move || apps.reload(&app)).await;
         match reloaded {
-            Ok(Ok(instances)) => Ok(Response::new(AppReloaded { instances })),
+            Ok(Ok(instances)) => Ok(Response::new(AppReloaded {
+                instances,
+                ended: 0,
+            })),
             Ok(Err(failure)) => Err(Status::failed_precondition(failure.to_string())),
             Err(error) => Err(Status::internal(error.to_string())),
         }

@@ -472,7 +472,7 @@ impl Gate {
         }
         if let Some(at) = instances.iter().find(|it| !self.has_script(&it.app)) {
             let why = format!(
-                "The application {} has no script yet, and access.needs_script lists it.",
+                "The application {} has no script, and access.needs_script lists it.",
                 at.app
             );
             return Err(Refusal::new(Cause::Unavailable, "no_script", why));

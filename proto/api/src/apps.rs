@@ -87,11 +87,18 @@ pub fn list(reports: &[AppsReport], silent: &[String]) -> Applications {
 ///
 /// # Errors
 /// An origin refuses the new files or does not answer, or no origin has the application.
-pub fn reloaded(app: &str, answers: Vec<(String, Result<u32, Error>)>) -> Result<Reloaded, Error> {
-    let (mut instances, mut failures) = (None, Vec::new());
+pub fn reloaded(
+    app: &str,
+    answers: Vec<(String, Result<Reloaded, Error>)>,
+) -> Result<Reloaded, Error> {
+    let (mut total, mut failures) = (None::<Reloaded>, Vec::new());
     for (origin, answer) in answers {
         match answer {
-            Ok(count) => *instances.get_or_insert(0) += count,
+            Ok(Reloaded { instances, ended }) => {
+                let total = total.get_or_insert_default();
+                total.instances += instances;
+                total.ended += ended;
+            }
             // An origin may lack an application that others have.
             Err(Error::NotFound(_)) => {}
             Err(Error::Unavailable(why)) => failures.push(format!("{origin} ({why})")),
@@ -102,12 +109,10 @@ pub fn reloaded(app: &str, answers: Vec<(String, Result<u32, Error>)>) -> Result
         return Err(Error::Unavailable(format!(
             "the reload is not confirmed by {}; instances restarted at other origins: {}",
             failures.join(", "),
-            instances.unwrap_or(0)
+            total.map_or(0, |it| it.instances)
         )));
     }
-    let unknown = || Error::NotFound(format!("there is no application {app}"));
-    let instances = instances.ok_or_else(unknown)?;
-    Ok(Reloaded { instances })
+    total.ok_or_else(|| Error::NotFound(format!("there is no application {app}")))
 }
 
 /// The lines of all origins in order, and what to ask with next. A `silent` origin keeps its `known` position, so its

@@ -163,12 +163,24 @@ fn a_reload_ends_the_instances_of_an_application_that_has_lost_its_script() {
     answers(&caller, 1);
     let done = operated.app(&["rollback", "chat", "--reload"]);
     let said = done.well("rollback").stdout;
-    assert!(said.contains("0 instances started again"), "{said}");
+    assert!(said.contains("1 instance without a script ended"), "{said}");
     until("the client is disconnected", SOON, || {
         caller.heard().iter().any(|line| line.starts_with("closed"))
     });
     let unknown = operated.app(&["reload", "caht"]).stderr;
     assert!(unknown.contains("there is no application"), "{unknown}");
+}
+
+#[test]
+fn a_reload_notices_at_once_that_a_script_in_the_folder_is_new_or_gone() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = Settings::new(&format!("[apps]\nfolder = {:?}\n", folder.path()));
+    let (operated, chat) = (Operated::start(&config), folder.path().join("chat"));
+    std::fs::create_dir(&chat).unwrap();
+    std::fs::write(chat.join("main.asc"), "1;").unwrap();
+    operated.app(&["reload", "chat"]).well("reload");
+    std::fs::remove_dir_all(&chat).unwrap();
+    operated.app(&["reload", "chat"]).well("reload");
 }
 
 #[test]

@@ -83,6 +83,8 @@ pub struct Deployment {
 #[serde(default)]
 pub struct Reloaded {
     pub instances: u32,
+    /// The instances that have ended, because the application has no script any more.
+    pub ended: u32,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
