@@ -17,6 +17,9 @@ const CACHED: Duration = Duration::from_secs(1);
 /// A track runs if its time has advanced this recently.
 const RECENT: Duration = Duration::from_secs(3);
 
+/// Frames arrive in bursts, so the time of a running track may be this far behind the wall clock.
+const BEHIND_SLACK: Duration = Duration::from_secs(1);
+
 /// How long the longest pause is remembered.
 const REMEMBERED: Duration = Duration::from_secs(300);
 
@@ -60,6 +63,8 @@ struct Track {
     gained: u64,
     frames: u64,
     short_steps: u8,
+    /// The milliseconds that the other track has gained since the last progress of this one.
+    behind: u64,
     /// `None` until the track has run.
     pace: Option<Pace>,
 }
@@ -95,8 +100,8 @@ impl Pace {
 }
 
 impl Track {
-    /// Takes the time of the next frame. Returns whether the track has made progress.
-    fn note(&mut self, time: u64, now: Duration) -> bool {
+    /// Takes the time of the next frame. Returns the milliseconds that the track has gained, if they count as progress.
+    fn note(&mut self, time: u64, now: Duration) -> Option<u64> {
         let step = time.saturating_sub(self.mark);
         if step > 0 || self.mark - time > JITTER_MS {
             self.mark = time;
@@ -110,14 +115,15 @@ impl Track {
         }
         self.gained = self.gained.saturating_add(step);
         self.frames += 1;
-        let has_advanced = self.gained >= STEP_MIN_MS * self.frames;
+        let (gained, has_advanced) = (self.gained, self.gained >= STEP_MIN_MS * self.frames);
         if has_advanced || self.frames == WINDOW {
             (self.gained, self.frames) = (0, 0);
         }
         if has_advanced {
             self.pace.get_or_insert(Pace::new(now)).advance(now);
+            self.behind = 0;
         }
-        has_advanced
+        has_advanced.then_some(gained)
     }
 
     const fn is_dense(&self) -> bool {
@@ -149,13 +155,17 @@ impl Connection {
             (self.first, self.pace) = (Some(now), Pace::new(now));
         }
         let (id, time) = (segment::track_id(frame), frame.time.0);
-        match &mut self.tracks[usize::from(frame.kind == Kind::Audio)] {
+        let index = usize::from(frame.kind == Kind::Audio);
+        match &mut self.tracks[index] {
             Some(track) if track.id < id => {}
             Some(track) if track.id == id => {
                 self.idle_frames = self.idle_frames.saturating_add(1);
-                if track.note(time, now) {
+                if let Some(gained) = track.note(time, now) {
                     self.pace.advance(now);
                     self.idle_frames = 0;
+                    if let Some(other) = &mut self.tracks[1 - index] {
+                        other.behind = other.behind.saturating_add(gained);
+                    }
                 }
             }
             track => {
@@ -165,6 +175,7 @@ impl Connection {
                     gained: 0,
                     frames: 0,
                     short_steps: 0,
+                    behind: 0,
                     pace: None,
                 });
             }
@@ -235,10 +246,11 @@ impl Connection {
     /// Whether a track has run, and its time has not advanced for much longer than is usual for it.
     pub(super) fn stands(&self, kind: Kind, now: Duration) -> bool {
         self.track(kind).is_some_and(|track| {
-            let least = if track.is_dense() {
-                STALL
-            } else {
-                PATIENCE_MAX
+            // A slow line or a busy worker stretches a short pause, so the other track's time must confirm the wall clock.
+            let is_confirmed = Duration::from_millis(track.behind) + BEHIND_SLACK >= STALL;
+            let least = match track.is_dense() && is_confirmed {
+                true => STALL,
+                false => PATIENCE_MAX,
             };
             track
                 .pace

@@ -234,6 +234,19 @@ fn audio_that_pauses_at_the_source_never_interrupts_the_video() {
 }
 
 #[test]
+fn a_short_pause_of_a_track_is_no_standstill_when_the_source_is_read_slowly() {
+    for paused in [0, 1] {
+        let run = run(ONE, 100, |it| {
+            let time = it.age / 3;
+            let mut times = [Some(time); 2];
+            times[paused].take_if(|_| (5_000..13_000).contains(&time));
+            (it.line == Line::Main).then_some(times)
+        });
+        assert!(run.failures.is_empty() && run.probes == 0, "{run:?}");
+    }
+}
+
+#[test]
 fn a_camera_with_one_connection_whose_audio_always_dies_is_interrupted_ever_more_rarely() {
     let run = run(ONE, 3_600, |it| {
         (it.line == Line::Main).then_some([Some(it.age), (it.age < 3_000).then_some(it.age)])
