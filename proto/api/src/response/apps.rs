@@ -84,6 +84,7 @@ pub struct Deployment {
 pub struct Reloaded {
     pub instances: u32,
     /// The instances that have ended, because the application has no script any more.
+    #[serde(skip_serializing_if = "is_zero")]
     pub ended: u32,
 }
 
@@ -93,4 +94,12 @@ pub struct Reloaded {
 pub struct Imported {
     /// False if the object had exactly these slots.
     pub changed: bool,
+}
+
+#[expect(
+    clippy::trivially_copy_pass_by_ref,
+    reason = "serde passes a reference"
+)]
+const fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
