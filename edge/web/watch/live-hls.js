@@ -19,8 +19,24 @@ const END_MS = 2000;
 const LADDER_DELAY = 4;
 /** The shortest download, in seconds, that may lower the estimate of the bandwidth. */
 const SLOW_LOAD = 0.3;
-/** The browser's own player is started again if it has not advanced for this long. */
+/** A player is started again if it has not advanced for this long. */
 const STALL_MS = 15000;
+/** Seconds for which one update of a playlist counts at most. After an outage, a playlist grows by much at once. */
+const GROWTH_MAX = 4;
+
+/**
+ * Notices that hls.js stands still while the playlist grows, which hls.js does not always report.
+ * @returns {(edge: number) => boolean} Takes the live edge of each playlist, and says whether the player must start again.
+ */
+function watchForStandstill() {
+  let [position, lastEdge, grown] = [NaN, Infinity, 0];
+  return (edge) => {
+    const stands = !video.paused && video.currentTime === position;
+    grown = stands ? grown + Math.min(Math.max(edge - lastEdge, 0), GROWTH_MAX) : 0;
+    [position, lastEdge] = [video.currentTime, edge];
+    return 1000 * grown > STALL_MS;
+  };
+}
 
 /**
  * @param {Attempt} attempt
@@ -93,7 +109,12 @@ function start(Hls, { signal, onEnded, onFailed, offer }, url) {
     const entries = hls.audioTracks.map((/** @type {{lang?: string, name: string}} */ it) => languageName(it.lang, it.name));
     offer("language", { entries, chosen: hls.audioTrack, choose: (index) => (hls.audioTrack = index) });
   });
+  const standsStill = watchForStandstill();
   on("LEVEL_UPDATED", ({ details }) => {
+    if (standsStill(details.edge)) {
+      // hls.js must not be destroyed within one of its events.
+      setTimeout(() => onFailed(0));
+    }
     const ofSegments = SEGMENTS_BEHIND * details.targetduration;
     holdBack = details.partHoldBack || ofSegments;
     aim();

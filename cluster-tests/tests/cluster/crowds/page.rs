@@ -136,6 +136,29 @@ mod needs_system {
     }
 
     #[test]
+    fn the_page_starts_hls_js_again_when_it_stands_still_while_the_playlist_grows() {
+        let site = Site::start(1, 1);
+        let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+        let script = r##"
+            const page = await open(`${EDGE}/live/a#hls`);
+            await plays(page);
+            const again = page.waitForRequest(/index\.m3u8/);
+            await page.evaluate(() => {
+                const video = document.querySelector("video");
+                const position = video.currentTime;
+                Object.defineProperties(video, {
+                    currentTime: { configurable: true, get: () => position, set() {} },
+                    seeking: { configurable: true, value: true },
+                });
+                video.addEventListener("emptied", () => ["currentTime", "seeking"].forEach((it) => delete video[it]));
+            });
+            await again;
+            await plays(page);"##;
+        let script = format!("const EDGE = 'http://{}';{TOOLS}{script}", site.public(0));
+        browse(&script).wait(3 * PLAYER).well("the page");
+    }
+
+    #[test]
     fn no_page_says_that_the_broadcast_has_ended_when_its_edge_drains() {
         let site = Site::start(1, 1);
         let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
