@@ -32,13 +32,13 @@ const TOPICS: [[&str; 3]; 9] = [
     [
         "Clients",
         "These limits apply to encoders and players.",
-        "proto/rtmp/src/limits.rs MESSAGE_MAX
-        proto/session/src/limits.rs COMMAND_BYTES_MAX WAITING_MESSAGES_MAX WAITING_BYTES_MAX STREAMS_MAX OPEN_CALLS_MAX
-        proto/session/src/limits.rs EARLY_MEDIA_BYTES PLAYLIST_MAX
+        "proto/wire/rtmp/src/limits.rs MESSAGE_MAX
+        proto/wire/session/src/limits.rs COMMAND_BYTES_MAX WAITING_MESSAGES_MAX WAITING_BYTES_MAX STREAMS_MAX OPEN_CALLS_MAX
+        proto/wire/session/src/limits.rs EARLY_MEDIA_BYTES PLAYLIST_MAX
         edge/config/src/limits.rs STRANGERS_BYTES STRANGER_FLOWS_BYTES OUTBOX_HIGH_WATER OUTBOX_MAX WRITE_STALL GROUPS_PER_CLIENT
         edge/access/src/tokens.rs TOKEN_MAX
-        proto/ledger/src/limits.rs STREAMS_MAX CONTENDERS_MAX
-        proto/relay/src/overflow.rs MEDIA_BYTES
+        proto/state/ledger/src/limits.rs STREAMS_MAX CONTENDERS_MAX
+        proto/streams/relay/src/overflow.rs MEDIA_BYTES
         edge/session/src/srt/playing.rs UNACKNOWLEDGED_MAX
         edge/session/src/srt/calls.rs DERIVATIONS_PER_SECOND
         edge/session/src/webrtc.rs WAITING_PER_ADDRESS
@@ -56,18 +56,18 @@ const TOPICS: [[&str; 3]; 9] = [
         "Shared objects",
         "A request beyond one of these limits gets `SharedObject.ObjectCreationFailed`, unless the row says otherwise. That status \
         has no description. The description arrives on the `NetConnection`, in a second status with the level `warning`.",
-        "proto/session/src/limits.rs OBJECT_ASK_BYTES_MAX OBJECT_ASK_EVENTS_MAX OBJECT_VALUE_BYTES_MAX OBJECT_VALUES_MAX
-        proto/session/src/limits.rs OBJECT_VALUE_DEPTH_MAX OBJECTS_PER_CLIENT_MAX
-        proto/session/src/room.rs ITEM_BYTES_MAX STATE_BYTES_MAX
-        proto/ledger/src/limits.rs SLOTS_MAX OBJECT_BYTES_MAX PRESENT_MAX PRESENCE_BYTES_MAX INSTANCE_OBJECTS_MAX INSTANCE_BYTES_MAX
-        proto/ledger/src/limits.rs OBJECTS_MAX TOTAL_BYTES_MAX LOCK_QUEUE_MAX LOCK_QUEUE_BYTES_MAX
-        proto/ledger/src/replica/limits.rs OPERATION_BYTES_MAX",
+        "proto/wire/session/src/limits.rs OBJECT_ASK_BYTES_MAX OBJECT_ASK_EVENTS_MAX OBJECT_VALUE_BYTES_MAX OBJECT_VALUES_MAX
+        proto/wire/session/src/limits.rs OBJECT_VALUE_DEPTH_MAX OBJECTS_PER_CLIENT_MAX
+        proto/wire/session/src/room.rs ITEM_BYTES_MAX STATE_BYTES_MAX
+        proto/state/ledger/src/limits.rs SLOTS_MAX OBJECT_BYTES_MAX PRESENT_MAX PRESENCE_BYTES_MAX INSTANCE_OBJECTS_MAX INSTANCE_BYTES_MAX
+        proto/state/ledger/src/limits.rs OBJECTS_MAX TOTAL_BYTES_MAX LOCK_QUEUE_MAX LOCK_QUEUE_BYTES_MAX
+        proto/state/ledger/src/replica/limits.rs OPERATION_BYTES_MAX",
     ],
     [
         "Chat",
         "Rates count at each edge. A writer who exceeds one gets `Chat.TooFast`.",
-        "proto/chat/src/limits.rs TEXT_MAX NAME_MAX OPTION_MAX OPTIONS_MAX POLLS_MAX LINES_SHOWN LINES_KEPT LINE_BYTES_KEPT BLOCKS_MAX
-        proto/chat/src/limits.rs SLOW_MAX WRITER_RATE ADDRESS_LINE_RATE ADDRESS_VOTE_RATE LINE_RATE",
+        "proto/control/chat/src/limits.rs TEXT_MAX NAME_MAX OPTION_MAX OPTIONS_MAX POLLS_MAX LINES_SHOWN LINES_KEPT LINE_BYTES_KEPT BLOCKS_MAX
+        proto/control/chat/src/limits.rs SLOW_MAX WRITER_RATE ADDRESS_LINE_RATE ADDRESS_VOTE_RATE LINE_RATE",
     ],
     [
         "Scripts",
@@ -75,29 +75,29 @@ const TOPICS: [[&str; 3]; 9] = [
         even if the script catches it.",
         "origin/script/src/limits.rs ACTIONS_MAX EVENT_BYTES_MAX ACTION_BYTES_MAX CONNECT_BYTES_MAX BROADCAST_BYTES_MAX NAME_MAX
         origin/script/src/limits.rs SETTING_MAX PENDING_BYTES_MAX DURABLE_APPLICATION_MAX DURABLE_CLIENT_MAX
-        proto/settings/src/durable.rs CLUSTER_BYTES_MAX
+        proto/state/settings/src/durable.rs CLUSTER_BYTES_MAX
         origin/script/src/limits.rs LINE_MAX TIMERS_MAX FILES_MAX READ_MAX SOURCE_MAX SCRIPT_FILES_MAX SCRIPT_BYTES_MAX
         origin/config/src/limits.rs APPS_SENDING APPS_SENDING_TIMEOUT APP_WAITING APP_ARRIVING APP_RESPONSES APPS_WAITING
         origin/config/src/limits.rs APP_WAITING_ALWAYS APP_REQUESTS APP_SOCKETS
         origin/apps/src/outside/web.rs RESPONSE_MAX
         origin/apps/src/outside/groups.rs GROUPS_MAX
         edge/cluster/src/apps/table.rs ENTERING_BYTES EXCESS_MAX
-        proto/access/src/gate/script.rs OWNERS_MAX
+        proto/control/access/src/gate/script.rs OWNERS_MAX
         edge/access/src/rooms.rs VISITS_MAX",
     ],
     [
         "Jobs",
         "Restreams, cameras, qualities and fallbacks run as jobs.",
-        "proto/jobs/src/limits.rs RULES_MAX JOBS_MAX TRIALS_PER_ADDRESS TRIALS_PER_RULE TRIALS_PER_WORKER URL_MAX LIST_MAX
-        proto/jobs/src/memory.rs LARGEST
-        proto/jobs/src/hls/limits.rs PLAYLIST_BYTES_MAX SEGMENTS_MAX SEGMENT_BYTES_MAX",
+        "proto/control/jobs/src/limits.rs RULES_MAX JOBS_MAX TRIALS_PER_ADDRESS TRIALS_PER_RULE TRIALS_PER_WORKER URL_MAX LIST_MAX
+        proto/control/jobs/src/memory.rs LARGEST
+        proto/control/jobs/src/hls/limits.rs PLAYLIST_BYTES_MAX SEGMENTS_MAX SEGMENT_BYTES_MAX",
     ],
     [
         "Admin API",
         "The [routes](api.md) name further limits of their own.",
-        "proto/api/src/routes.rs BODY_MAX FILES_MAX
-        proto/api/src/input/queries.rs PAGE_DEFAULT PAGE_MAX
-        proto/api/src/state.rs VALUE_BYTES_MAX
+        "proto/control/api/src/routes.rs BODY_MAX FILES_MAX
+        proto/control/api/src/input/queries.rs PAGE_DEFAULT PAGE_MAX
+        proto/control/api/src/state.rs VALUE_BYTES_MAX
         node/src/limits.rs ADMIN_GUESS_BURST ADMIN_GUESS_INTERVAL",
     ],
     [
@@ -107,23 +107,23 @@ const TOPICS: [[&str; 3]; 9] = [
         edge/session/src/client/requests.rs LIMITS_LOGGED
         node/src/problems/output.rs SUBJECTS_MAX
         origin/apps/src/journal.rs LINES_MAX
-        proto/problems/src/journal.rs EVENTS_MAX",
+        proto/control/problems/src/journal.rs EVENTS_MAX",
     ],
     [
         "What grows with time",
         "Recordings grow until the disk is full, unless `record.max_age` or `record.max_size` is set. Selvage never deletes backups, \
         files of scripts, or the files in `record.files.folder`. Everything else that a cluster keeps has a bound.",
-        "proto/ledger/src/limits.rs TABLES_BYTES_MAX TRANSACTED_BYTES_MAX KEYS_MAX BANS_MAX
-        proto/settings/src/channel.rs CHANNELS_MAX
-        proto/settings/src/link.rs LINKS_MAX EXPIRED_SECONDS
-        proto/settings/src/poster.rs TOTAL_BYTES_MAX
-        proto/settings/src/deployment.rs TOTAL_BYTES_MAX
-        proto/settings/src/broadcast.rs KEPT_MS
-        proto/audience/src/limits.rs BROADCASTS_MAX BYTES_MAX HISTORY_SECONDS
+        "proto/state/ledger/src/limits.rs TABLES_BYTES_MAX TRANSACTED_BYTES_MAX KEYS_MAX BANS_MAX
+        proto/state/settings/src/channel.rs CHANNELS_MAX
+        proto/state/settings/src/link.rs LINKS_MAX EXPIRED_SECONDS
+        proto/state/settings/src/poster.rs TOTAL_BYTES_MAX
+        proto/state/settings/src/deployment.rs TOTAL_BYTES_MAX
+        proto/state/settings/src/broadcast.rs KEPT_MS
+        proto/control/audience/src/limits.rs BROADCASTS_MAX BYTES_MAX HISTORY_SECONDS
         origin/config/src/limits.rs STREAMS_LISTED PIECES_LISTED
-        proto/ledger/src/limits.rs RECALLED_MAX RECALLED_BYTES_MAX TOMBSTONES_MAX OBJECT_TOMBSTONES_MAX ENDED_STREAMS_MAX
-        proto/ledger/src/limits.rs ENDED_LIVES_MAX SESSIONS_MAX
-        proto/consensus/src/limits.rs REMOVED_MAX",
+        proto/state/ledger/src/limits.rs RECALLED_MAX RECALLED_BYTES_MAX TOMBSTONES_MAX OBJECT_TOMBSTONES_MAX ENDED_STREAMS_MAX
+        proto/state/ledger/src/limits.rs ENDED_LIVES_MAX SESSIONS_MAX
+        proto/state/consensus/src/limits.rs REMOVED_MAX",
     ],
 ];
 
@@ -221,7 +221,8 @@ impl Constants {
         match &path_of(expression)[..] {
             [name] => self.number(&self.find(name).expr),
             [package, module, name] => {
-                let other = Self::read(&format!("proto/{package}/src/{module}.rs"));
+                assert_eq!(package, "ledger", "add the folder of this crate here");
+                let other = Self::read(&format!("proto/state/ledger/src/{module}.rs"));
                 other.number(&other.find(name).expr)
             }
             other => panic!("add the path {other:?} here"),

@@ -49,7 +49,7 @@ pub(super) fn page() -> String {
 
 /// The document has only the names of the codes. Their meanings are the comments of `ErrorCode`.
 fn errors() -> String {
-    let source = read("proto/api/src/response.rs");
+    let source = read("proto/control/api/src/response.rs");
     let rows = ErrorCode::ALL.iter().map(|code| {
         let (before, _) = source.split_once(&format!("{code:?} = \"")).unwrap();
         let lines = before.trim_end().lines().rev();

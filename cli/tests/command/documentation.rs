@@ -288,10 +288,18 @@ fn documented_files_and_items_exist() {
 /// of any crate may begin it.
 fn is_in_crate(path: &str) -> bool {
     let (first, rest) = path.split_once("::").expect("a path has two parts");
-    let folder = ["", "proto/"]
-        .map(|parent| root_file(&format!("{parent}{}/src", first.replace('_', "/"))))
-        .into_iter()
-        .find(|folder| folder.exists());
+    let folder = [
+        "",
+        "proto",
+        "proto/wire",
+        "proto/streams",
+        "proto/state",
+        "proto/control",
+        "proto/link",
+    ]
+    .map(|parent| root_file(parent).join(first.replace('_', "/")).join("src"))
+    .into_iter()
+    .find(|folder| folder.exists());
     let Some(folder) = folder else {
         return first.starts_with(|c: char| c.is_ascii_uppercase());
     };

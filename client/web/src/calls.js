@@ -1,5 +1,5 @@
-// The calls of a MultiConnection. `proto/session/src/numbered.rs` describes the protocol, and
-// `proto/session/src/client/calls.rs` is the same machine in Rust.
+// The calls of a MultiConnection. `proto/wire/session/src/numbered.rs` describes the protocol, and
+// `proto/wire/session/src/client/calls.rs` is the same machine in Rust.
 
 import { Writer } from "./amf.js";
 import { copyOf } from "./events.js";
@@ -21,7 +21,7 @@ import { StatusError } from "./status.js";
  * @property {ReturnType<typeof setTimeout>} [timer] Ends its wait.
  */
 
-/** Causes of failures after which a numbered call is repeated. `proto/session/src/numbered/cause.rs` has all codes. */
+/** Causes of failures after which a numbered call is repeated. `proto/wire/session/src/numbered/cause.rs` has all codes. */
 const REPEATABLE = ["unreachable", "lost", "unknown_client"];
 
 const FAILED = "NetConnection.Call.Failed";

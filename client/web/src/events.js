@@ -1,4 +1,4 @@
-// Messages about shared objects on the wire. `proto/session/src/object/wire.rs` describes the format.
+// Messages about shared objects on the wire. `proto/wire/session/src/object/wire.rs` describes the format.
 
 import { Reader, Writer } from "./amf.js";
 import { TYPE } from "./chunks.js";

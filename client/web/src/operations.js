@@ -1,4 +1,4 @@
-// Increments, appends and presence of one connection. They are calls with numbers of their own: `proto/session/src/room.rs`.
+// Increments, appends and presence of one connection. They are calls with numbers of their own: `proto/wire/session/src/room.rs`.
 
 import { REPEAT_MAX, REPEAT_PAUSE } from "./outcome.js";
 import { StatusError, TOO_FAST, UNAVAILABLE, UNDECIDED, UNSUPPORTED, errorOf } from "./status.js";

@@ -1,4 +1,4 @@
-// How far a client has read the messages of an object. `proto/session/src/object/position.rs` defines positions.
+// How far a client has read the messages of an object. `proto/wire/session/src/object/position.rs` defines positions.
 
 const POSITION = /^(\d+)\.(\d+)\.(\d+)$/;
 

@@ -3,7 +3,7 @@
 //! | path | served by |
 //! |---|---|
 //! | `/api/v1/node…` | this node: its status, its drain and traces of its streams (`own`) |
-//! | the rest of `/api/v1` | [`Admin::api`], for the whole cluster; see `proto/api/openapi.json` |
+//! | the rest of `/api/v1` | [`Admin::api`], for the whole cluster; see `proto/control/api/openapi.json` |
 //! | `/` | the console |
 //! | `/docs/…` | the manual, for the console's link *Help* |
 //! | `/view/SECRET/…` | [`Admin::viewers`], for the console's player (`view`) |

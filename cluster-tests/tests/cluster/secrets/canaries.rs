@@ -63,7 +63,7 @@ pub(super) fn canary(setting: &str) -> String {
 }
 
 pub(super) fn openapi() -> Value {
-    serde_json::from_str(include_str!("../../../../proto/api/openapi.json")).unwrap()
+    serde_json::from_str(include_str!("../../../../proto/control/api/openapi.json")).unwrap()
 }
 
 /// The settings of both roles.

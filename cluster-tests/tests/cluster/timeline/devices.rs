@@ -13,7 +13,7 @@ use crate::jobs::stage::{encoder, with_ffmpeg};
 use crate::product::site::{Plan, Site};
 use crate::srt::{FFMPEG, url};
 
-/// The files in `proto/remux/tests/inputs`, and whether browsers play them as they are.
+/// The files in `proto/streams/remux/tests/inputs`, and whether browsers play them as they are.
 const FILES: [(&str, bool); 11] = [
     ("plain", true),
     ("first-program-absent", true),
@@ -29,7 +29,10 @@ const FILES: [(&str, bool); 11] = [
 ];
 
 fn path(name: &str) -> String {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/remux/tests/inputs");
+    let folder = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../proto/streams/remux/tests/inputs"
+    );
     format!("{folder}/{name}.m2ts")
 }
 
