@@ -7,7 +7,7 @@
 name: selvage
 
 x-selvage: &selvage
-  image: localhost/selvage:0.5.0
+  image: localhost/selvage:0.6.0
   restart: unless-stopped
   read_only: true
   cap_drop: [ALL]

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The oldest release that this one works with in a cluster: the last line of `tools/releases.txt`.
-const OLDEST: Version = Version::new(0, 4, 0);
+const OLDEST: Version = Version::new(0, 5, 0);
 
 /// A version number, such as `0.4.0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
