@@ -430,7 +430,7 @@ async fn remove(
             Ok(Err(why)) => return Err(why),
             Err(_) => return Err(refused.take().unwrap_or_else(late)),
         };
-        if why.metadata().contains_key(fabric::pieces::MOVING) {
+        if why.metadata().contains_key(fabric::segments::MOVING) {
             started = tokio::time::Instant::now();
         }
         let too_few = why.code() == tonic::Code::Aborted && started.elapsed() < RETRY_FOR;

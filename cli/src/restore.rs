@@ -155,16 +155,16 @@ impl Run<'_> {
                 self.state.push(part);
             }
             Name::Segment(..) if self.flags.no_media => {}
-            Name::Segment(key, piece) => {
+            Name::Segment(key, segment) => {
                 let read = self.content(&item).await.and_then(|file| {
-                    let checked = api::recordings::check_segment(piece, &file);
+                    let checked = api::recordings::check_segment(segment, &file);
                     let invalid = |_| self.backup.location.unusable("its file is invalid");
                     checked.map(|()| file).map_err(invalid)
                 });
-                if let Some(file) = self.tolerate(read, || stored::describe(key, piece))? {
+                if let Some(file) = self.tolerate(read, || stored::describe(key, segment))? {
                     self.segments += 1;
                     if let Some(folders) = &mut self.folders {
-                        let path = Path::new(&key.to_string()).join(piece.to_string());
+                        let path = Path::new(&key.to_string()).join(segment.to_string());
                         folders.recordings.write(&path, &file, true)?;
                     }
                 }

@@ -20,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use model::MediaTime;
 use recording::manifest::Change;
-use recording::{Piece, seal};
+use recording::{Segment, seal};
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{Encoder, Manual};
@@ -185,7 +185,7 @@ fn age(folder: &Path, days: u64) {
     let root = folder.join("selvage-data/origin-0/recordings");
     let stream = root.join("live/_definst_/camera");
     let recorded = files_in(&stream);
-    let named = |it: &PathBuf| it.file_name()?.to_str()?.parse::<Piece>().ok();
+    let named = |it: &PathBuf| it.file_name()?.to_str()?.parse::<Segment>().ok();
     let model = recorded
         .iter()
         .filter_map(named)
@@ -201,7 +201,7 @@ fn age(folder: &Path, days: u64) {
         days * 86_400_000 / model.duration_ms,
     );
     let frames = model.next - model.first;
-    let piece = |number: u64| Piece {
+    let segment = |number: u64| Segment {
         wall_ms: model.wall_ms - (count - number) * model.duration_ms,
         first: 1 + number * frames,
         next: 1 + (number + 1) * frames,
@@ -215,12 +215,12 @@ fn age(folder: &Path, days: u64) {
         );
         fs::write(&source, &data).unwrap();
         for number in some.clone() {
-            fs::hard_link(&source, stream.join(piece(number).to_string())).unwrap();
+            fs::hard_link(&source, stream.join(segment(number).to_string())).unwrap();
         }
         let about = fs::metadata(&source).unwrap();
         let stamp = (about.ctime() * 1_000_000_000 + about.ctime_nsec()).cast_unsigned();
         for number in some {
-            let line = Change::Verified { checksum, stamp }.line(&piece(number));
+            let line = Change::Verified { checksum, stamp }.line(&segment(number));
             manifest.write_all(line.as_bytes()).unwrap();
         }
     }

@@ -8,7 +8,7 @@ use std::ops::RangeInclusive;
 
 use archive::{Extent, Id, Item, Name};
 use model::StreamKey;
-use recording::{Piece, packed};
+use recording::{Segment, packed};
 
 use super::stored::Stored;
 use cli_exit::Failure;
@@ -44,7 +44,7 @@ enum Place {
 /// The segments of a recording that began within a range of wall times.
 pub(super) struct Window {
     pub(super) walls: RangeInclusive<u64>,
-    pub(super) extents: BTreeMap<Piece, Extent>,
+    pub(super) extents: BTreeMap<Segment, Extent>,
 }
 
 impl Extents {
@@ -65,7 +65,7 @@ impl Extents {
     ) -> Result<(), Failure> {
         for (number, part) in stored.manifest.index.iter().enumerate() {
             for item in stored.items(part).await? {
-                let Name::Segment(key, Piece { wall_ms, .. }) = item.name else {
+                let Name::Segment(key, Segment { wall_ms, .. }) = item.name else {
                     continue;
                 };
                 let chunks = self.chunks.entry(key).or_default();
@@ -93,9 +93,9 @@ impl Extents {
     }
 
     /// This archive has these segments now.
-    pub(super) fn add(&mut self, key: &StreamKey, copied: &BTreeMap<Piece, Extent>) {
-        let pieces: Vec<Piece> = copied.keys().copied().collect();
-        let Some((first, last)) = pieces.first().zip(pieces.last()) else {
+    pub(super) fn add(&mut self, key: &StreamKey, copied: &BTreeMap<Segment, Extent>) {
+        let segments: Vec<Segment> = copied.keys().copied().collect();
+        let Some((first, last)) = segments.first().zip(segments.last()) else {
             return;
         };
         // No entry is longer than `archive::ENTRY_BYTES_MAX`.
@@ -103,7 +103,7 @@ impl Extents {
         self.chunks.entry(key.clone()).or_default().push(Chunk {
             walls: first.wall_ms..=last.wall_ms,
             place: Place::Own(
-                packed::pack(&pieces).into(),
+                packed::pack(&segments).into(),
                 copied.values().map(entry).collect(),
             ),
         });
@@ -156,7 +156,7 @@ impl Base {
         &mut self,
         key: &StreamKey,
         number: usize,
-    ) -> Result<Vec<(Piece, Extent)>, Failure> {
+    ) -> Result<Vec<(Segment, Extent)>, Failure> {
         let items = match self.cached.take() {
             Some((cached, items)) if cached == number => items,
             Some(_) | None => {
@@ -169,7 +169,7 @@ impl Base {
             .iter()
             .filter(|it| self.usable.contains(&it.extent.archive));
         let segments = usable.filter_map(|it| match &it.name {
-            Name::Segment(of, piece) => (of == key).then_some((*piece, it.extent)),
+            Name::Segment(of, segment) => (of == key).then_some((*segment, it.extent)),
             Name::Token | Name::State(_) | Name::File { .. } => None,
         });
         let segments = segments.collect();
@@ -180,8 +180,8 @@ impl Base {
 
 impl Window {
     /// Those of these segments, which are in order, that began within the window.
-    pub(super) fn cut<'a>(&self, pieces: &'a [Piece]) -> &'a [Piece] {
-        let begun = &pieces[..pieces.partition_point(|it| it.wall_ms <= *self.walls.end())];
+    pub(super) fn cut<'a>(&self, segments: &'a [Segment]) -> &'a [Segment] {
+        let begun = &segments[..segments.partition_point(|it| it.wall_ms <= *self.walls.end())];
         &begun[begun.partition_point(|it| it.wall_ms < *self.walls.start())..]
     }
 }

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use api::input::StoredSegmentsQuery;
 use archive::{Extent, Item, Name};
 use model::{StreamKey, VhostName};
-use recording::Piece;
+use recording::Segment;
 use recording::presence::{Expected, Tally};
 
 use super::Run;
@@ -45,11 +45,11 @@ pub(super) struct Media {
 struct Progress {
     key: StreamKey,
     /// The last name of the pages that are in the index.
-    after: Option<Piece>,
+    after: Option<Segment>,
     /// How often the next page was listed.
     rounds: usize,
     /// How often each segment of that page could not be read, and the last reason.
-    failures: HashMap<Piece, (usize, String)>,
+    failures: HashMap<Segment, (usize, String)>,
     /// What the catalog had before the first page was listed.
     expected: Option<Expected>,
     /// The segments that the stores have, and the same with those that only the base has.
@@ -157,8 +157,10 @@ impl Media {
         }
         // The open segment can be read only for a moment.
         let mut is_settled = true;
-        for pieces in [page.open.as_slice(), &page.stored] {
-            is_settled &= self.copy(run, key, pieces, &mut progress.failures).await?;
+        for segments in [page.open.as_slice(), &page.stored] {
+            is_settled &= self
+                .copy(run, key, segments, &mut progress.failures)
+                .await?;
         }
         if !is_settled && !is_last {
             return Ok(false);
@@ -182,31 +184,31 @@ impl Media {
         let (key, mut rest) = (progress.key.clone(), Some(page.walls()));
         while let Some(window) = self.extents.next_window(&key, &mut rest).await? {
             let stored = window.cut(&page.stored);
-            let is_stored = |piece: &Piece| stored.binary_search(piece).is_ok();
+            let is_stored = |segment: &Segment| stored.binary_search(segment).is_ok();
             let lost = window
                 .extents
                 .keys()
                 .filter(|it| !is_stored(it) && page.lacks(it));
-            let mut pieces: Vec<Piece> = lost.chain(stored).copied().collect();
-            pieces.sort();
-            for piece in pieces {
-                let is_expected = |it: &Expected| it.has(&piece, progress.stored.is_empty());
-                if is_stored(&piece) {
-                    progress.stored.add(&piece);
+            let mut segments: Vec<Segment> = lost.chain(stored).copied().collect();
+            segments.sort();
+            for segment in segments {
+                let is_expected = |it: &Expected| it.has(&segment, progress.stored.is_empty());
+                if is_stored(&segment) {
+                    progress.stored.add(&segment);
                 } else if !progress.expected.as_ref().is_some_and(is_expected) {
                     continue;
                 }
-                progress.found.add(&piece);
+                progress.found.add(&segment);
                 progress
-                    .list(run, piece, window.extents.get(&piece).copied())
+                    .list(run, segment, window.extents.get(&segment).copied())
                     .await?;
             }
         }
-        if let Some(piece) = page.open.filter(|it| !page.stored.contains(it)) {
-            let mut walls = Some(piece.wall_ms..=piece.wall_ms);
+        if let Some(segment) = page.open.filter(|it| !page.stored.contains(it)) {
+            let mut walls = Some(segment.wall_ms..=segment.wall_ms);
             let window = self.extents.next_window(&key, &mut walls).await?;
-            let extent = window.and_then(|it| it.extents.get(&piece).copied());
-            progress.list(run, piece, extent).await?;
+            let extent = window.and_then(|it| it.extents.get(&segment).copied());
+            progress.list(run, segment, extent).await?;
         }
         progress.failures.clear();
         Ok(())
@@ -218,23 +220,23 @@ impl Media {
         &mut self,
         run: &mut Run<'_>,
         key: &StreamKey,
-        pieces: &[Piece],
-        failures: &mut HashMap<Piece, (usize, String)>,
+        segments: &[Segment],
+        failures: &mut HashMap<Segment, (usize, String)>,
     ) -> Result<bool, Failure> {
-        let ends = pieces.first().zip(pieces.last());
+        let ends = segments.first().zip(segments.last());
         let (mut rest, mut is_settled) =
             (ends.map(|(first, last)| first.wall_ms..=last.wall_ms), true);
         while let Some(window) = self.extents.next_window(key, &mut rest).await? {
             let mut copied = BTreeMap::new();
-            for piece in window.cut(pieces) {
-                let attempts = failures.get(piece).map_or(0, |(attempts, _)| *attempts);
-                if attempts == ATTEMPTS || window.extents.contains_key(piece) {
+            for segment in window.cut(segments) {
+                let attempts = failures.get(segment).map_or(0, |(attempts, _)| *attempts);
+                if attempts == ATTEMPTS || window.extents.contains_key(segment) {
                     continue;
                 }
-                match self.copy_one(run, key, *piece).await? {
-                    Ok(extent) => copied.extend([(*piece, extent)]),
+                match self.copy_one(run, key, *segment).await? {
+                    Ok(extent) => copied.extend([(*segment, extent)]),
                     Err(why) => {
-                        failures.insert(*piece, (attempts + 1, why));
+                        failures.insert(*segment, (attempts + 1, why));
                         is_settled = false;
                     }
                 }
@@ -249,12 +251,12 @@ impl Media {
         &mut self,
         run: &mut Run<'_>,
         key: &StreamKey,
-        piece: Piece,
+        segment: Segment,
     ) -> Result<Result<Extent, String>, Failure> {
-        match run.source.segment(key, &piece).await {
+        match run.source.segment(key, &segment).await {
             Ok(file) => {
                 self.unavailable = 0;
-                let name = Name::Segment(key.clone(), piece);
+                let name = Name::Segment(key.clone(), segment);
                 run.output.append(&name, &file).await.map(Ok)
             }
             Err(Error::Fatal(failure)) => Err(failure),
@@ -291,20 +293,20 @@ impl Progress {
     async fn list(
         &mut self,
         run: &mut Run<'_>,
-        piece: Piece,
+        segment: Segment,
         extent: Option<Extent>,
     ) -> Result<(), Failure> {
         let Some(extent) = extent else {
-            let (_, why) = self.failures.remove(&piece).unwrap_or_default();
+            let (_, why) = self.failures.remove(&segment).unwrap_or_default();
             run.report
                 .missing
-                .push(format!("{}: {why}", describe(&self.key, &piece)));
+                .push(format!("{}: {why}", describe(&self.key, &segment)));
             return Ok(());
         };
         run.report.recordings += u64::from(!std::mem::replace(&mut self.has_segments, true));
         run.report.segments += 1;
         run.report.reused += u64::from(extent.archive != run.output.id());
-        let name = Name::Segment(self.key.clone(), piece);
+        let name = Name::Segment(self.key.clone(), segment);
         run.output.list(&Item { name, extent }).await
     }
 

@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 
 use api::input::StoredSegmentsQuery;
 use model::StreamKey;
-use recording::Piece;
+use recording::Segment;
 use recording::presence::Expected;
 
 use super::source::{Error, Source, malformed};
@@ -13,13 +13,13 @@ use cli_exit::Failure;
 /// What the stores have of a recording between two names.
 pub(super) struct Page {
     /// The last name of the page before.
-    after: Option<Piece>,
+    after: Option<Segment>,
     /// The last name of this page, if another one follows.
-    pub(super) next: Option<Piece>,
+    pub(super) next: Option<Segment>,
     /// In order.
-    pub(super) stored: Vec<Piece>,
+    pub(super) stored: Vec<Segment>,
     /// On the last page: the segment that is being recorded, so far.
-    pub(super) open: Option<Piece>,
+    pub(super) open: Option<Segment>,
     /// On the last page: the stream is live, and no origin that has answered carries it.
     pub(super) is_live_elsewhere: bool,
     /// On the last page.
@@ -38,7 +38,7 @@ impl Page {
         source: Source<'_>,
         key: &StreamKey,
         query: StoredSegmentsQuery,
-        after: Option<Piece>,
+        after: Option<Segment>,
     ) -> Result<Result<Self, String>, Failure> {
         let page = match source
             .segments(key, query, after.map(|it| it.to_string()))
@@ -52,7 +52,7 @@ impl Page {
             }
             Err(error) => return Err(error.into()),
         };
-        let parse = |name: &String| name.parse::<Piece>().map_err(|_| malformed());
+        let parse = |name: &String| name.parse::<Segment>().map_err(|_| malformed());
         let mut stored: Vec<_> = page.segments.iter().map(parse).collect::<Result<_, _>>()?;
         stored.sort();
         let next = page.paging.next.as_ref().map(parse).transpose()?;
@@ -84,15 +84,17 @@ impl Page {
     }
 
     /// Whether a segment belongs on this page, and no store has its frames.
-    pub(super) fn lacks(&self, piece: &Piece) -> bool {
-        let name = piece.to_string();
+    pub(super) fn lacks(&self, segment: &Segment) -> bool {
+        let name = segment.to_string();
         // An earlier backup may have the beginning of a segment, which was open then.
-        let from = self.stored.partition_point(|it| it.wall_ms < piece.wall_ms);
+        let from = self
+            .stored
+            .partition_point(|it| it.wall_ms < segment.wall_ms);
         let same_time = self.stored[from..]
             .iter()
-            .take_while(|it| it.wall_ms == piece.wall_ms);
-        let has_frames = |it: &Piece| {
-            it.epoch == piece.epoch && it.first <= piece.first && it.next >= piece.next
+            .take_while(|it| it.wall_ms == segment.wall_ms);
+        let has_frames = |it: &Segment| {
+            it.epoch == segment.epoch && it.first <= segment.first && it.next >= segment.next
         };
         self.after.is_none_or(|it| name > it.to_string())
             && self.next.is_none_or(|it| name <= it.to_string())

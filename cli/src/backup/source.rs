@@ -10,7 +10,7 @@ use api::routes::{
 use api::{ApiCall, ApiReply, Route};
 use bytes::Bytes;
 use model::StreamKey;
-use recording::Piece;
+use recording::Segment;
 use serde::de::DeserializeOwned;
 
 use crate::operate::{Admin, Listed};
@@ -110,13 +110,13 @@ impl<'a> Source<'a> {
     }
 
     /// The verified file of a segment. The caller repeats a request that the cluster has answered with an error.
-    pub(super) async fn segment(self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Error> {
-        let (name, query) = (piece.to_string(), key.path().as_str().into());
+    pub(super) async fn segment(self, key: &StreamKey, segment: &Segment) -> Result<Bytes, Error> {
+        let (name, query) = (segment.to_string(), key.path().as_str().into());
         let file = self
             .call(GetSegment { name, query }.call(), 1, PAUSE)
             .await?
             .body;
-        match api::recordings::check_segment(piece, &file) {
+        match api::recordings::check_segment(segment, &file) {
             Ok(()) => Ok(file),
             Err(_) => Err(Error::Status(502, "it has arrived damaged".to_owned())),
         }

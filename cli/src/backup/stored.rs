@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use archive::{Base, Extent, Id, Item, Manifest, read};
 use bytes::Bytes;
 use model::StreamKey;
-use recording::Piece;
+use recording::Segment;
 
 use super::location::Location;
 use cli_exit::{self as exit, Failure};
@@ -129,10 +129,10 @@ pub(crate) fn date(seconds: u64) -> String {
 }
 
 /// Names a segment with its time, for people.
-pub(crate) fn describe(key: &StreamKey, piece: &Piece) -> String {
+pub(crate) fn describe(key: &StreamKey, segment: &Segment) -> String {
     let (from, seconds) = (
-        date(piece.wall_ms / 1_000),
-        piece.duration_ms.div_ceil(1_000),
+        date(segment.wall_ms / 1_000),
+        segment.duration_ms.div_ceil(1_000),
     );
-    format!("{}, {seconds} s from {from} ({piece})", key.path())
+    format!("{}, {seconds} s from {from} ({segment})", key.path())
 }

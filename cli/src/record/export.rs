@@ -13,7 +13,7 @@ use api::routes::{GetSegment, ListSegments};
 use bytes::BytesMut;
 use indicatif::ProgressBar;
 use recording::sessions::Clip;
-use recording::{Content, Entry, Exporter, File, Format, Piece, Timeline};
+use recording::{Content, Entry, Exporter, File, Format, Segment, Timeline};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
@@ -187,7 +187,7 @@ impl Source<'_> {
                 Some(content) => exporter.push(entry, &content),
                 None => missing += 1,
             }
-            progress.inc(entry.piece.bytes);
+            progress.inc(entry.segment.bytes);
         }
         let export = exporter.finish();
         if export.files.is_empty() {
@@ -243,7 +243,7 @@ impl Source<'_> {
             for part in body.parts {
                 buffer.write_all(&part).map_err(failed)?;
             }
-            progress.inc(reel.entry.piece.bytes);
+            progress.inc(reel.entry.segment.bytes);
         }
         buffer.flush().map_err(failed)?;
         out.sync_all().map_err(failed)
@@ -275,12 +275,12 @@ impl Source<'_> {
     }
 
     async fn timeline(&self, listed: &Segments) -> Result<Timeline, Failure> {
-        let pieces = listed
+        let segments = listed
             .segments
             .iter()
-            .filter_map(|name| name.parse::<Piece>().ok());
+            .filter_map(|name| name.parse::<Segment>().ok());
         let timeline =
-            Timeline::in_order(&pieces.collect::<Vec<_>>()).starting_at(listed.offset_ms);
+            Timeline::in_order(&segments.collect::<Vec<_>>()).starting_at(listed.offset_ms);
         let Some(clip) = self.part.clip else {
             return Ok(timeline);
         };
@@ -292,13 +292,13 @@ impl Source<'_> {
 
     /// The content of a part; `None` if no origin has it.
     async fn content(&self, entry: &Entry) -> Result<Option<Content>, Failure> {
-        let (name, query) = (entry.piece.to_string(), self.stream.into());
+        let (name, query) = (entry.segment.to_string(), self.stream.into());
         let reply = self
             .admin
             .call(PATIENCE, GetSegment { name, query }.call())
             .await?;
         match reply.status {
-            200 => Ok(Content::read(&entry.piece, BytesMut::from(reply.body)).ok()),
+            200 => Ok(Content::read(&entry.segment, BytesMut::from(reply.body)).ok()),
             404 => Ok(None),
             _ => Err(Failure::Unhealthy(
                 reply.success().err().unwrap_or_default(),

@@ -54,10 +54,10 @@ fn recorded_ms(tags: &mut Tags) -> Result<u64, Failure> {
     while let Some(tag) = tags.next()? {
         total += importer
             .push(tag)
-            .map(|it| it.piece.duration_ms)
+            .map(|it| it.segment.duration_ms)
             .sum::<u64>();
     }
-    Ok(total + importer.end().map_or(0, |it| it.piece.duration_ms))
+    Ok(total + importer.end().map_or(0, |it| it.segment.duration_ms))
 }
 
 async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failure> {
@@ -82,7 +82,7 @@ async fn send(tags: &mut Tags, stream: &str, admin: &Admin) -> Result<(), Failur
             }
         };
         for segment in parts.into_iter().filter_map(|it| queue.push(it)) {
-            progress.inc(segment.finished.piece.duration_ms);
+            progress.inc(segment.finished.segment.duration_ms);
             store(segment, stream, admin).await?;
         }
     }
@@ -107,7 +107,7 @@ async fn store(segment: Imported, stream: &str, admin: &Admin) -> Result<(), Fai
     };
     let position = Some(Choice(position));
     let route = StoreSegment {
-        name: segment.finished.piece.to_string(),
+        name: segment.finished.segment.to_string(),
         query: (stream.into(), PositionQuery { position }),
         file: segment.finished.data.concat().into(),
     };

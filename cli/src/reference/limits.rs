@@ -120,7 +120,7 @@ const TOPICS: [[&str; 3]; 9] = [
         proto/state/settings/src/deployment.rs TOTAL_BYTES_MAX
         proto/state/settings/src/broadcast.rs KEPT_MS
         proto/control/audience/src/limits.rs BROADCASTS_MAX BYTES_MAX HISTORY_SECONDS
-        origin/config/src/limits.rs STREAMS_LISTED PIECES_LISTED
+        origin/config/src/limits.rs STREAMS_LISTED SEGMENTS_LISTED
         proto/state/ledger/src/limits.rs RECALLED_MAX RECALLED_BYTES_MAX TOMBSTONES_MAX OBJECT_TOMBSTONES_MAX ENDED_STREAMS_MAX
         proto/state/ledger/src/limits.rs ENDED_LIVES_MAX SESSIONS_MAX
         proto/state/consensus/src/limits.rs REMOVED_MAX",

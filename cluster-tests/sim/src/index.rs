@@ -10,7 +10,7 @@ use std::ops::Range;
 use model::{Epoch, MediaTime, RecordMode};
 use recording::index::{Disk, Index, Mark, Scan, Scanned};
 use recording::manifest::{Change, File, Held, Manifest};
-use recording::{Catalog, Piece, Timeline};
+use recording::{Catalog, Segment, Timeline};
 
 use crate::Dice;
 
@@ -23,7 +23,7 @@ type Files = BTreeMap<String, Vec<u8>>;
 
 #[derive(Default)]
 struct State {
-    segments: BTreeMap<Piece, File>,
+    segments: BTreeMap<Segment, File>,
     /// Counts the changes of the folder.
     stamp: u64,
     manifest: Vec<u8>,
@@ -48,23 +48,23 @@ pub struct Counts {
 }
 
 impl Memory {
-    fn put(&self, piece: Piece) -> u64 {
+    fn put(&self, segment: Segment) -> u64 {
         let state = &mut *self.0.borrow_mut();
         state.stamp += 1;
         let file = File {
-            piece,
-            bytes: piece.bytes,
+            segment,
+            bytes: segment.bytes,
             stamp: state.stamp,
-            stored_ms: piece.wall_ms,
+            stored_ms: segment.wall_ms,
         };
-        state.segments.insert(piece, file);
+        state.segments.insert(segment, file);
         state.stamp
     }
 
-    fn remove(&self, piece: &Piece) {
+    fn remove(&self, segment: &Segment) {
         let state = &mut *self.0.borrow_mut();
         state.stamp += 1;
-        state.segments.remove(piece);
+        state.segments.remove(segment);
     }
 
     fn truth(&self) -> Vec<Held> {
@@ -91,11 +91,11 @@ impl Disk for Memory {
         })
     }
 
-    fn file(&self, piece: &Piece) -> Option<File> {
-        self.0.borrow().segments.get(piece).copied()
+    fn file(&self, segment: &Segment) -> Option<File> {
+        self.0.borrow().segments.get(segment).copied()
     }
 
-    fn list(&self, visit: &mut dyn FnMut(Piece) -> io::Result<()>) -> io::Result<Vec<String>> {
+    fn list(&self, visit: &mut dyn FnMut(Segment) -> io::Result<()>) -> io::Result<Vec<String>> {
         let all = Vec::from_iter(self.0.borrow().segments.keys().copied());
         all.into_iter()
             .rev()
@@ -154,10 +154,10 @@ struct World {
 }
 
 impl World {
-    fn new_segment(&mut self) -> Piece {
+    fn new_segment(&mut self) -> Segment {
         self.made += 1 + u64::from(self.dice.in_thousand(10));
         let (epoch, number) = (self.made / 400, self.made % 400);
-        Piece {
+        Segment {
             wall_ms: START_MS + self.made * SEGMENT_MS,
             epoch: Epoch(epoch),
             first: number * 10,
@@ -170,7 +170,7 @@ impl World {
         }
     }
 
-    fn any_segment(&mut self, is_oldest: bool) -> Option<Piece> {
+    fn any_segment(&mut self, is_oldest: bool) -> Option<Segment> {
         let state = self.disk.0.borrow();
         let skipped = self.dice.below(state.segments.len().max(1));
         state
@@ -183,27 +183,27 @@ impl World {
     /// An own change, of which only so many steps happen: the file, the line in the manifest, and the commit.
     fn change(&mut self, adds: bool, steps: usize) {
         self.index.compare(&self.disk);
-        let (piece, change) = match self.any_segment(true).filter(|_| !adds) {
-            Some(piece) => {
-                self.disk.remove(&piece);
-                (piece, Some(Change::Removed))
+        let (segment, change) = match self.any_segment(true).filter(|_| !adds) {
+            Some(segment) => {
+                self.disk.remove(&segment);
+                (segment, Some(Change::Removed))
             }
             None => {
-                let piece = self.new_segment();
-                let stamp = self.disk.put(piece);
+                let segment = self.new_segment();
+                let stamp = self.disk.put(segment);
                 let is_vouched = !self.dice.in_thousand(2);
                 (
-                    piece,
+                    segment,
                     is_vouched.then_some(Change::Verified { checksum: 7, stamp }),
                 )
             }
         };
         if let Some(change) = change.filter(|_| steps > 1) {
-            let line = change.line(&piece);
+            let line = change.line(&segment);
             self.disk.0.borrow_mut().manifest.extend(line.as_bytes());
         }
         if steps > 2 {
-            self.index.note(&self.disk, &piece, change);
+            self.index.note(&self.disk, &segment, change);
             self.index.commit(&self.disk);
         }
     }
@@ -265,8 +265,8 @@ impl World {
                 self.restart(counts);
             }
             18 => {
-                let piece = self.new_segment();
-                self.disk.put(piece);
+                let segment = self.new_segment();
+                self.disk.put(segment);
             }
             19 => self
                 .any_segment(false)

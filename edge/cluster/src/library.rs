@@ -1,6 +1,6 @@
 //! Recordings, as this edge finds them at the origins.
 //!
-//! Each origin has some pieces of a recording, so all are asked, and the answers are joined. Pieces that are played are
+//! Each origin has some segments of a recording, so all are asked, and the answers are joined. Segments that are played are
 //! kept in memory for others. All of that happens in threads of its own: live streams do not wait for recordings.
 
 mod files;
@@ -22,7 +22,7 @@ use api::routes::DeleteRecording;
 use api::{ApiReply, Route as _};
 use bytes::BytesMut;
 use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::{PieceData, PieceQuery};
+use fabric::v1::{SegmentData, SegmentQuery};
 use model::{Epoch, StreamKey};
 use node::budget::{Account, Budget, Short};
 use node::origins::{Origin, OriginList, ask_any};
@@ -34,7 +34,7 @@ use recording::broadcast::Broadcast;
 use recording::limits::FILE_BYTES_MAX;
 pub use recording::sessions::Audience;
 use recording::sessions::{CACHED_FOR, Grouping, Session};
-use recording::{Content, Damage, Piece, Timeline};
+use recording::{Content, Damage, Segment, Timeline};
 use relay::route::preference;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
@@ -45,7 +45,7 @@ use tracing::{debug, warn};
 pub use self::files::Exported;
 use self::files::Files;
 use self::folds::Unfolding;
-use self::kept::Pieces;
+use self::kept::Segments;
 pub use self::kept::{InUse, Loaded};
 use self::listing::Listing;
 use self::marks::KnownMarks;
@@ -56,27 +56,27 @@ use edge_observe::trace::Fault;
 /// How long an origin may take to answer.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// How long an origin may read a film, or list an object store, before it can be played.
+/// How long an origin may read a VOD file, or list an object store, before it can be played.
 const PREPARING_PATIENCE: Duration = Duration::from_secs(20);
 
 /// How often the origin is asked meanwhile.
 const PREPARING_AGAIN: Duration = Duration::from_millis(200);
 
 /// How long an origin may take to begin sending a segment, and again to send all of it.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
+const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// For how long an answer counts for others who ask.
 const FRESH: Duration = CACHED_FOR;
 
-/// How often origins are asked for all pieces. Files may have been removed or added.
+/// How often origins are asked for all segments. Files may have been removed or added.
 const WHOLE_EVERY: Duration = Duration::from_secs(60);
 
 /// A recording, as the origins know it now.
 #[derive(Clone, Debug, Default)]
 pub struct Found {
-    /// Its pieces, with [folds](recording::Outline) if the recording is long. There is no recording if it has none.
+    /// Its segments, with [folds](recording::Outline) if the recording is long. There is no recording if it has none.
     pub timeline: Arc<Timeline>,
-    /// The same with what there is of the piece that is being made, for players that follow the recording.
+    /// The same with what there is of the segment that is being made, for players that follow the recording.
     pub newest: Arc<Timeline>,
     /// Divides both into sessions.
     pub grouping: Grouping,
@@ -86,9 +86,9 @@ pub struct Found {
     pub is_recorded: bool,
     /// The epoch of the stream's newest publish, which may have no recording segment yet.
     pub last_publish: Epoch,
-    /// More pieces will follow.
+    /// More segments will follow.
     pub is_growing: bool,
-    /// There is a film or recording of this name that cannot be played, and why. The timeline is empty then.
+    /// There is a VOD file or recording of this name that cannot be played, and why. The timeline is empty then.
     pub unplayable: Option<Arc<str>>,
     /// The lookup has failed, and may succeed later. `unplayable` has the reason, or is `None` if no origin has answered.
     pub is_unavailable: bool,
@@ -104,7 +104,7 @@ pub struct Lack {
     pub is_at_end: bool,
 }
 
-/// Why a piece cannot be loaded.
+/// Why a segment cannot be loaded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missing {
     /// No origin has it, or it is damaged.
@@ -194,10 +194,10 @@ impl From<Missing> for Fault {
 /// What is known of a recording.
 struct Known {
     listing: Listing,
-    /// With what there is of the piece that is being made.
+    /// With what there is of the segment that is being made.
     follows: bool,
     at: Instant,
-    /// When all origins have listed all of their pieces.
+    /// When all origins have listed all of their segments.
     whole_at: Option<Instant>,
 }
 
@@ -213,7 +213,7 @@ struct Shelves {
     /// Bytes by which the timelines in `known` have grown since it was last emptied, and how many they may have.
     known_bytes: AtomicU64,
     known_max: u64,
-    pieces: Arc<Pieces>,
+    segments: Arc<Segments>,
     files: Files,
     unfolding: Unfolding,
     marks: KnownMarks,
@@ -266,7 +266,7 @@ impl Library {
             known: Mutex::default(),
             known_bytes: AtomicU64::new(0),
             known_max: budget.cache(TIMELINES_CACHE.part, TIMELINES_CACHE.max),
-            pieces: Arc::new(Pieces::new(budget)),
+            segments: Arc::new(Segments::new(budget)),
             files: Files::new(budget),
             unfolding: Unfolding::new(budget),
             marks: KnownMarks::new(),
@@ -287,7 +287,7 @@ impl Library {
         self.look_up(key, audience, false).await
     }
 
-    /// The same, with what there is of the piece that is being made.
+    /// The same, with what there is of the segment that is being made.
     pub async fn find_newest(&self, key: &StreamKey, audience: Audience) -> Found {
         self.look_up(key, audience, true).await
     }
@@ -349,47 +349,51 @@ impl Library {
     pub async fn load(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         account: &Account,
     ) -> Result<Loaded, Missing> {
-        let place = (key.clone(), *piece);
-        let reserved = self.0.pieces.reserve(&place, account)?;
+        let place = (key.clone(), *segment);
+        let reserved = self.0.segments.reserve(&place, account)?;
         if reserved.loaded().is_none() {
             // The task keeps the permit if the viewer leaves: the origin goes on reading.
             let (library, reserved) = (self.clone(), reserved.clone());
             self.run(async move {
-                let (key, piece) = &place;
-                let fetch = library.fetch(key, piece, |file| Content::read(piece, file));
-                library.0.pieces.fill(place.clone(), &reserved, fetch).await;
+                let (key, segment) = &place;
+                let fetch = library.fetch(key, segment, |file| Content::read(segment, file));
+                library
+                    .0
+                    .segments
+                    .fill(place.clone(), &reserved, fetch)
+                    .await;
             })
             .await;
         }
         reserved.loaded().unwrap_or(Err(Missing::Origin))
     }
 
-    /// The content of a piece that was the newest one for a while: a longer one may have taken its place.
+    /// The content of a segment that was the newest one for a while: a longer one may have taken its place.
     pub async fn load_part(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         account: &Account,
     ) -> Result<Loaded, Missing> {
-        let missing = match self.load(key, piece, account).await {
+        let missing = match self.load(key, segment, account).await {
             found @ (Ok(_) | Err(Missing::Memory(_))) => return found,
             Err(missing) => missing,
         };
         let found = self.find_newest(key, Audience::Operator).await;
-        let has_all = |longer: &Piece| {
+        let has_all = |longer: &Segment| {
             let frames = longer.first..=longer.next;
-            longer.epoch == piece.epoch
-                && frames.contains(&piece.first)
-                && frames.contains(&piece.next)
+            longer.epoch == segment.epoch
+                && frames.contains(&segment.first)
+                && frames.contains(&segment.next)
         };
         let segments = found.newest.entries().iter().filter(|it| !it.is_fold());
-        let mut pieces = segments.map(|entry| entry.piece);
-        let longer = pieces.find(|other| other != piece && has_all(other));
+        let mut segments = segments.map(|entry| entry.segment);
+        let longer = segments.find(|other| other != segment && has_all(other));
         let loaded = self.load(key, &longer.ok_or(missing)?, account).await?;
-        let content = Arc::new(loaded.until(piece.next));
+        let content = Arc::new(loaded.until(segment.next));
         Ok(Loaded { content, ..loaded })
     }
 
@@ -410,7 +414,7 @@ impl Library {
     /// Drops what is in memory of a recording that may have been deleted. Otherwise the URLs of its segments would still work.
     pub fn forget(&self, key: &StreamKey) {
         self.0.known.lock().remove(key);
-        self.0.pieces.forget(key);
+        self.0.segments.forget(key);
     }
 
     /// Runs something to its end in the library's thread. `None` if the thread ends.
@@ -443,7 +447,7 @@ impl Library {
                 warn!(%error, "cannot play recordings");
             }
             if let Ok(runtime) = &runtime {
-                runtime.spawn(node::task::boxed(self.0.pieces.clone().expire()));
+                runtime.spawn(node::task::boxed(self.0.segments.clone().expire()));
             }
             Thread(runtime.ok())
         });
@@ -458,35 +462,35 @@ impl Library {
         origins
     }
 
-    /// Loads a piece from the first origin with a file that can be read.
+    /// Loads a segment from the first origin with a file that can be read.
     async fn fetch<T>(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         parse: impl Fn(BytesMut) -> Result<T, Damage>,
     ) -> Result<T, Missing> {
         let mut missing = Missing::Gone;
-        if piece.bytes > FILE_BYTES_MAX {
+        if segment.bytes > FILE_BYTES_MAX {
             return Err(missing);
         }
-        let query = PieceQuery {
+        let query = SegmentQuery {
             key: Some(key.into()),
-            piece: piece.to_string(),
-            ..PieceQuery::default()
+            segment: segment.to_string(),
+            ..SegmentQuery::default()
         };
         // Origins compete only until one responds, because the viewer has paid for one copy.
-        let mut responses = ask_any(self.origins(key), PIECE_TIMEOUT, |origin| {
+        let mut responses = ask_any(self.origins(key), SEGMENT_TIMEOUT, |origin| {
             let query = query.clone();
             node::task::boxed(async move { client(origin).read(query).await })
         });
         while let Some(response) = responses.next().await {
-            let read = async { read(response?.into_inner(), piece).await };
-            let read = tokio::time::timeout(PIECE_TIMEOUT, read).await;
+            let read = async { read(response?.into_inner(), segment).await };
+            let read = tokio::time::timeout(SEGMENT_TIMEOUT, read).await;
             let file = match read.unwrap_or_else(|_| Err(Status::deadline_exceeded("too slow"))) {
                 Ok(file) => file,
                 Err(status) if status.code() == Code::NotFound => continue,
                 Err(status) => {
-                    debug!(stream = %key, %piece, why = status.message(), "an origin does not send a piece");
+                    debug!(stream = %key, %segment, why = status.message(), "an origin does not send a segment");
                     missing = missing.max(match status.code() == Code::FailedPrecondition {
                         true => Missing::Store,
                         false => Missing::Origin,
@@ -497,7 +501,7 @@ impl Library {
             match parse(file) {
                 Ok(content) => return Ok(content),
                 Err(damage) => {
-                    warn!(stream = %key, %piece, %damage, "a piece of a recording is damaged");
+                    warn!(stream = %key, %segment, %damage, "a segment of a recording is damaged");
                 }
             }
         }
@@ -509,11 +513,13 @@ fn client(origin: Origin) -> RecordingsClient<Origin> {
     RecordingsClient::new(origin).max_decoding_message_size(fabric::GRPC_MESSAGE_MAX)
 }
 
-async fn read(mut messages: Streaming<PieceData>, piece: &Piece) -> Result<BytesMut, Status> {
-    let mut file = BytesMut::with_capacity(usize::try_from(piece.bytes).unwrap_or_default());
+async fn read(mut messages: Streaming<SegmentData>, segment: &Segment) -> Result<BytesMut, Status> {
+    let mut file = BytesMut::with_capacity(usize::try_from(segment.bytes).unwrap_or_default());
     while let Some(message) = messages.message().await? {
-        if (file.len() + message.data.len()) as u64 > piece.bytes {
-            return Err(Status::data_loss("the piece is longer than its name says"));
+        if (file.len() + message.data.len()) as u64 > segment.bytes {
+            return Err(Status::data_loss(
+                "the segment is longer than its name says",
+            ));
         }
         file.extend_from_slice(&message.data);
     }

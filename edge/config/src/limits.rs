@@ -225,7 +225,7 @@ pub const PLAYLISTS_CACHE: CacheSize = CacheSize {
 pub const COMPRESSED_BYTES: u64 = 16 << 20;
 
 /// Segments of recordings that are kept in memory for other viewers: up to 100 of 2.5 Mbit/s.
-pub const PIECES_CACHE: CacheSize = CacheSize {
+pub const SEGMENTS_CACHE: CacheSize = CacheSize {
     part: 16,
     max: 192 << 20,
 };
@@ -249,10 +249,10 @@ pub const GROWING_CACHE: CacheSize = CacheSize {
 };
 
 /// Milliseconds of a recording whose files have an index of every frame. That takes 4 MB for each hour, and 14 MB while it is
-/// made. Longer ones have an index of their pieces.
+/// made. Longer ones have an index of their segments.
 pub const INDEXED_MS_MAX: u64 = 12 * 3_600_000;
 
-/// Recordings whose pieces are known. One of 48 hours takes 4 MB.
+/// Recordings whose segments are known. One of 48 hours takes 4 MB.
 pub const RECORDINGS_KNOWN: usize = 256;
 
 /// The names of the segments behind the folds of long recordings. A day has 1 MB.

@@ -7,7 +7,7 @@ use api::ApiReply;
 use model::StreamKey;
 use node::budget::{Need, Permit};
 use recording::broadcast::Part;
-use recording::{Entry, Format, Piece, Timeline, Version};
+use recording::{Entry, Format, Segment, Timeline, Version};
 
 use edge_access::{Delete, Grant, Play};
 use edge_cluster::library::{Audience, Exported, Found, Library, Loaded, Missing};
@@ -34,11 +34,11 @@ impl Recordings {
     }
 
     /// A viewer may know the name of a segment from before its broadcast was closed, trimmed or deleted.
-    async fn part(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Part, Missing> {
+    async fn part(&self, grant: &Grant<Play>, segment: &Segment) -> Result<Part, Missing> {
         match grant.audience() {
             Audience::Operator => Ok(Part::default()),
             audience @ (Audience::Viewer | Audience::Invited) => {
-                self.0.part_for(grant.stream(), piece, audience).await
+                self.0.part_for(grant.stream(), segment, audience).await
             }
         }
     }
@@ -46,7 +46,7 @@ impl Recordings {
     /// Whether the grant still opens all frames of these entries. True if no origin answers.
     pub async fn withholds_none(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {
         for entry in entries {
-            match self.part(grant, &entry.piece).await {
+            match self.part(grant, &entry.segment).await {
                 Ok(part) if part.of_entry(*entry) == Some(*entry) => {}
                 Ok(_) | Err(Missing::Gone) => return false,
                 Err(_) => return true,
@@ -100,29 +100,36 @@ impl Recordings {
     }
 
     /// The frames of a segment that the grant opens. See [`Library::load`].
-    pub async fn load(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Loaded, Missing> {
-        Ok(self.load_trimmed(grant, piece).await?.0)
+    pub async fn load(&self, grant: &Grant<Play>, segment: &Segment) -> Result<Loaded, Missing> {
+        Ok(self.load_trimmed(grant, segment).await?.0)
     }
 
     /// The same, with the name that has the duration of those frames.
     pub async fn load_trimmed(
         &self,
         grant: &Grant<Play>,
-        piece: &Piece,
-    ) -> Result<(Loaded, Piece), Missing> {
-        let part = self.part(grant, piece).await?;
-        let mut loaded = self.0.load(grant.stream(), piece, grant.account()).await?;
+        segment: &Segment,
+    ) -> Result<(Loaded, Segment), Missing> {
+        let part = self.part(grant, segment).await?;
+        let mut loaded = self
+            .0
+            .load(grant.stream(), segment, grant.account())
+            .await?;
         if let Some(trimmed) = part.of_content(&loaded) {
             loaded.content = Arc::new(trimmed);
         }
-        Ok((loaded, part.of_piece(*piece)))
+        Ok((loaded, part.of_segment(*segment)))
     }
 
     /// A whole segment for a file, which takes only the frames of its timeline. See [`Library::load_part`].
-    pub async fn load_part(&self, grant: &Grant<Play>, piece: &Piece) -> Result<Loaded, Missing> {
-        self.part(grant, piece).await?;
+    pub async fn load_part(
+        &self,
+        grant: &Grant<Play>,
+        segment: &Segment,
+    ) -> Result<Loaded, Missing> {
+        self.part(grant, segment).await?;
         self.0
-            .load_part(grant.stream(), piece, grant.account())
+            .load_part(grant.stream(), segment, grant.account())
             .await
     }
 

@@ -129,16 +129,16 @@ impl Console {
             Err(why) => return short(why),
         };
         let picture = tokio::time::timeout(PICTURE_TIMEOUT, Self::newest(reader)).await;
-        let Some(pieces) = picture.ok().flatten() else {
+        let Some(segments) = picture.ok().flatten() else {
             return refuse(StatusCode::NOT_FOUND, "the stream has no picture now");
         };
         let headers = [
             (header::CONTENT_TYPE, "video/mp4"),
             (header::CACHE_CONTROL, PICTURE_CACHED),
         ];
-        let price = Price::of(pieces.iter().map(|it| it.len() as u64).sum());
-        let pieces = pieces.into_iter().map(Ok::<_, std::convert::Infallible>);
-        let body = Body::from_stream(futures_util::stream::iter(pieces));
+        let price = Price::of(segments.iter().map(|it| it.len() as u64).sum());
+        let segments = segments.into_iter().map(Ok::<_, std::convert::Infallible>);
+        let body = Body::from_stream(futures_util::stream::iter(segments));
         price.on((headers, body).into_response())
     }
 

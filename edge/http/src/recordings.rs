@@ -55,7 +55,7 @@ pub(super) struct Recordings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum What {
     Playlist,
-    /// A piece, as the playlist names it.
+    /// A segment, as the playlist names it.
     Segment(String),
     /// Its init segment.
     Init(String),
@@ -248,17 +248,17 @@ impl Recordings {
         response
     }
 
-    /// A piece as a segment of HLS, or its init segment.
+    /// A recording segment in the format of HLS, or its init segment.
     async fn segment(&self, grant: &Grant<Play>, name: &str, is_init: bool) -> Response {
         let gone = "there is no such segment";
         let Some(named) = recording::read_name(name) else {
             return missing(Missing::Gone, gone);
         };
-        let (content, piece) = match self.store.load_trimmed(grant, &named.piece).await {
+        let (content, segment) = match self.store.load_trimmed(grant, &named.segment).await {
             Ok(loaded) => loaded,
             Err(why) => return missing(why, gone),
         };
-        let Some(whole) = content.segment(&piece, named.from) else {
+        let Some(whole) = content.segment(&segment, named.from) else {
             let why = "HLS cannot carry the codecs of this recording: download it as .flv";
             return refuse(StatusCode::NOT_FOUND, why);
         };
@@ -379,9 +379,9 @@ mod tests {
         ] {
             assert_eq!(of(path).as_deref(), Some(stream), "{path}");
         }
-        let piece = "live/a/1766000100000-1-0-100-0-6000-0-7a.0";
-        let (segment, init) = (format!("{piece}.m4s"), format!("{piece}.mp4"));
-        for other in ["", "live", "live/..", "live/a/index.m3u8", &segment, &init] {
+        let segment = "live/a/1766000100000-1-0-100-0-6000-0-7a.0";
+        let (media, init) = (format!("{segment}.m4s"), format!("{segment}.mp4"));
+        for other in ["", "live", "live/..", "live/a/index.m3u8", &media, &init] {
             assert_eq!(of(other), None, "{other}");
         }
     }
@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn paths_name_streams_and_files() {
         let of = |path: &str| parse(path).map(|(key, what)| (key.path(), what));
-        let piece = "1766000100000-1-0-100-0-6000-0-7a.0";
+        let segment = "1766000100000-1-0-100-0-6000-0-7a.0";
         for (path, stream, what) in [
             ("live/a/index.m3u8".to_owned(), "live/a", What::Playlist),
             ("live/a.mp4".to_owned(), "live/a", What::File(Format::Mp4)),
@@ -399,14 +399,14 @@ mod tests {
                 What::File(Format::Flv),
             ),
             (
-                format!("live/a/{piece}.m4s"),
+                format!("live/a/{segment}.m4s"),
                 "live/a",
-                What::Segment(piece.into()),
+                What::Segment(segment.into()),
             ),
             (
-                format!("live/a/{piece}.mp4"),
+                format!("live/a/{segment}.mp4"),
                 "live/a",
-                What::Init(piece.into()),
+                What::Init(segment.into()),
             ),
         ] {
             assert_eq!(of(&path), Some((stream.to_owned(), what)), "{path}");

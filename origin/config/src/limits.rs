@@ -15,13 +15,13 @@ pub const RECORDINGS_UNWRITTEN: u64 = 64 << 20;
 pub const STREAMS_LISTED: usize = 256;
 
 /// The segments of all listed recordings together: about 80 MB, or four recordings of 90 days.
-pub const PIECES_LISTED: usize = 5_200_000;
+pub const SEGMENTS_LISTED: usize = 5_200_000;
 
 /// Stored segments that wait to be noted in the catalog. Further ones are found by the repair.
 pub const NOTES_MAX: usize = 10_000;
 
-/// Recordings that are read from the disk at a time. Each takes the memory of a piece.
-pub const PIECES_READ: usize = 16;
+/// Recordings that are read from the disk at a time. Each takes the memory of a segment.
+pub const SEGMENTS_READ: usize = 16;
 
 /// How many calls may work on the files of recordings at a time, and as many on VOD files. Further calls wait. Each takes a thread of the
 /// blocking pool, which the Raft log needs, too, and the allocator keeps some megabytes for each thread. So there is one for each

@@ -234,14 +234,14 @@ impl Running {
         timeline: &Timeline,
         from_ms: u64,
     ) -> Result<Option<Bound>, Error> {
-        let searched_ms = SEARCHED_SEGMENTS as u64 * recording::limits::PIECE_MS_MAX;
+        let searched_ms = SEARCHED_SEGMENTS as u64 * recording::limits::SEGMENT_MS_MAX;
         let part = from_ms..from_ms.saturating_add(searched_ms);
         let timeline = self.unfold(key, timeline, part).await?;
         let later = timeline.entries().iter().skip(timeline.find(from_ms));
         let later = later.take_while(|it| !it.is_fold());
         for entry in later.take(SEARCHED_SEGMENTS) {
-            let file = self.read(key, entry.piece).await?;
-            let content = Content::read(&entry.piece, file.into()).map_err(|_| incomplete())?;
+            let file = self.read(key, entry.segment).await?;
+            let content = Content::read(&entry.segment, file.into()).map_err(|_| incomplete())?;
             if let Some(start) = Bound::start(entry, &content, from_ms) {
                 return Ok(Some(start));
             }

@@ -196,9 +196,9 @@ impl Running {
             2 * CHANGE_TIMEOUT,
             self.recordings.delete(Request::new(query)),
         );
-        match deleted.await?.into_inner().pieces {
+        match deleted.await?.into_inner().segments {
             0 => Err(nothing()),
-            pieces => Ok(pieces),
+            segments => Ok(segments),
         }
     }
 
@@ -270,7 +270,7 @@ impl Running {
             };
             let (lists, silent) = self.lists_for(key, query).await?;
             let is_all = silent.is_empty() && lists.iter().all(api::recordings::is_whole);
-            let listed = api::recordings::outline(&lists).pieces;
+            let listed = api::recordings::outline(&lists).segments;
             entries.extend(entry.unfold(&listed, is_all).ok_or_else(incomplete)?);
         }
         Ok(timeline.with_entries(entries))

@@ -114,9 +114,11 @@ impl Running {
                 }
                 Request::Broadcast(key, request) => boxed(self.broadcast(&key, request)).await,
                 Request::Segments(key, clip) => boxed(self.segments(&key, None, clip)).await,
-                Request::Segment(key, piece) => self.read(&key, piece).await.map(ApiReply::segment),
-                Request::StoreSegment(key, piece, position) => {
-                    let copies = self.store(&key, piece, call.body, position).await?;
+                Request::Segment(key, segment) => {
+                    self.read(&key, segment).await.map(ApiReply::segment)
+                }
+                Request::StoreSegment(key, segment, position) => {
+                    let copies = self.store(&key, segment, call.body, position).await?;
                     Ok(routes::StoreSegment::reply(StoredSegment { copies }))
                 }
                 Request::Apps => Ok(routes::ListApplications::reply(self.applications().await)),

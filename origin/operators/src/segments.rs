@@ -7,11 +7,11 @@ use api::recordings::{ImportPosition, check_segment, incomplete};
 use api::response::SessionSegments;
 use api::{ApiReply, Error, Route as _, routes};
 use bytes::{Bytes, BytesMut};
-use fabric::pieces;
-use fabric::v1::piece_query::Purpose;
+use fabric::segments;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
-use fabric::v1::{PieceData, PieceQuery};
+use fabric::v1::segment_query::Purpose;
+use fabric::v1::{SegmentData, SegmentQuery};
 use futures_util::StreamExt as _;
 use futures_util::stream::BoxStream;
 use model::StreamKey;
@@ -19,7 +19,7 @@ use node::budget::{Budget, Need, Payer, Permit};
 use node::origins::ask_any;
 use recording::limits::FILE_BYTES_MAX;
 use recording::sessions::{Clip, Selector, Session};
-use recording::{Piece, Timeline};
+use recording::{Segment, Timeline};
 use tonic::{Code, Request, Status};
 
 use super::running::{REPORT_TIMEOUT, Running};
@@ -87,38 +87,43 @@ impl Running {
     pub(super) async fn store(
         &self,
         key: &StreamKey,
-        piece: Piece,
+        segment: Segment,
         file: Bytes,
         position: ImportPosition,
     ) -> Result<usize, Error> {
-        check_segment(&piece, &file)?;
-        if !piece.is_imported() {
+        check_segment(&segment, &file)?;
+        if !segment.is_imported() {
             self.recordings
                 .recorder()
                 .repair()
-                .admit(key, &piece)
+                .admit(key, &segment)
                 .await?;
         }
         let others = self.raft.others().await;
-        let (wanted, mut copies, mut failures) = (pieces::copies(others.len() + 1), 0, Vec::new());
+        let (wanted, mut copies, mut failures) =
+            (segments::copies(others.len() + 1), 0, Vec::new());
         let others = others
             .into_iter()
             .map(|origin| (origin.name().to_owned(), Some(origin)));
         for (name, origin) in std::iter::once((self.raft.name().to_owned(), None)).chain(others) {
             // After the first copy, the catalog has the segment of an import.
-            let details = match copies > 0 && piece.is_imported() {
+            let details = match copies > 0 && segment.is_imported() {
                 true => Purpose::Copy.into(),
-                false => PieceQuery::from(position),
+                false => SegmentQuery::from(position),
             };
             let stored = async {
                 let Some(origin) = origin else {
                     return self
                         .recordings
-                        .keep(key.clone(), piece, file.clone(), details)
+                        .keep(key.clone(), segment, file.clone(), details)
                         .await;
                 };
-                let messages =
-                    pieces::store(key, piece.to_string(), std::slice::from_ref(&file), details);
+                let messages = segments::store(
+                    key,
+                    segment.to_string(),
+                    std::slice::from_ref(&file),
+                    details,
+                );
                 let messages = futures_util::stream::iter(messages);
                 RecordingsClient::new(origin)
                     .store(messages)
@@ -158,13 +163,13 @@ impl Running {
     }
 
     /// The file of a segment, from the first origin that has it whole.
-    pub(super) async fn read(&self, key: &StreamKey, piece: Piece) -> Result<Bytes, Error> {
-        let query = PieceQuery {
+    pub(super) async fn read(&self, key: &StreamKey, segment: Segment) -> Result<Bytes, Error> {
+        let query = SegmentQuery {
             key: Some(key.into()),
-            piece: piece.to_string(),
-            ..PieceQuery::default()
+            segment: segment.to_string(),
+            ..SegmentQuery::default()
         };
-        let most = piece.bytes.min(FILE_BYTES_MAX);
+        let most = segment.bytes.min(FILE_BYTES_MAX);
         let mut others = ask_any(self.raft.others().await, SEGMENT_TIMEOUT, |origin| {
             let query = query.clone();
             node::task::boxed(async move {
@@ -182,7 +187,7 @@ impl Running {
         let (mut next, mut is_complete) = (Some(own), true);
         while let Some(answer) = next {
             match answer {
-                Ok(file) if check_segment(&piece, &file).is_ok() => return Ok(file),
+                Ok(file) if check_segment(&segment, &file).is_ok() => return Ok(file),
                 Ok(_) => {}
                 Err(status) => is_complete &= status.code() == Code::NotFound,
             }
@@ -222,7 +227,7 @@ fn is_final(why: &Status) -> bool {
 
 /// Stops after the first message beyond `most` bytes.
 async fn collect(
-    mut messages: BoxStream<'static, Result<PieceData, Status>>,
+    mut messages: BoxStream<'static, Result<SegmentData, Status>>,
     most: u64,
 ) -> Result<Bytes, Status> {
     let mut file = BytesMut::new();

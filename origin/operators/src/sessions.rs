@@ -14,7 +14,7 @@ use recording::broadcast::Edit;
 use recording::sessions::{
     CACHED_FOR, Decisions, Grouping, Inventory, NoSession, Selector, Session, Tickets, Title,
 };
-use recording::{Piece, Timeline};
+use recording::{Segment, Timeline};
 use tokio::time::Instant;
 use tracing::info;
 
@@ -35,7 +35,7 @@ pub(super) struct Listed {
     pub(super) grouping: Grouping,
     pub(super) silent: Vec<String>,
     /// Also the deleted segments.
-    pieces: Vec<Piece>,
+    segments: Vec<Segment>,
     is_live: bool,
     pub(super) is_recorded: bool,
     is_file: bool,
@@ -148,7 +148,7 @@ impl Running {
         listed.check_changeable()?;
         listed.select(selector)?;
         let stored = listed.is_all.then_some(Inventory {
-            pieces: &listed.pieces,
+            segments: &listed.segments,
             newest,
         });
         // The change is made of the marks that it replaces, so that a new title cannot undo a concurrent hiding.
@@ -285,7 +285,7 @@ impl Running {
         let is_all = silent.is_empty() && lists.iter().all(api::recordings::is_whole);
         Ok(Listed {
             grouping: Reports::of(&lists).grouping,
-            pieces: api::recordings::outline(&lists).pieces,
+            segments: api::recordings::outline(&lists).segments,
             is_live: lists.iter().any(|it| it.published),
             is_recorded: lists.iter().any(|it| it.recording),
             is_file: lists.iter().any(|it| it.is_file),

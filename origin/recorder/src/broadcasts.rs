@@ -13,7 +13,7 @@ use futures_util::StreamExt as _;
 use model::{Epoch, StreamKey};
 use node::clock::{Steps, date_ms, now_ms};
 use parking_lot::Mutex;
-use recording::Piece;
+use recording::Segment;
 use recording::broadcast::{Broadcast, Clock, Label, Observation, Presence, heartbeat_ms};
 use settings::broadcast::{self, Setup};
 use settings::{Draft, stage};
@@ -255,16 +255,16 @@ impl Broadcasts {
     }
 
     /// A new segment with its label.
-    pub(super) fn labelled(&self, key: &StreamKey, piece: Piece) -> Piece {
-        let is_current = self.hub.has_applied(key, piece.epoch);
+    pub(super) fn labelled(&self, key: &StreamKey, segment: Segment) -> Segment {
+        let is_current = self.hub.has_applied(key, segment.epoch);
         let (tables, pending) = (self.raft.tables(), self.pending(key));
-        let label = match broadcast::label(&tables, (key, &piece), &pending, self.setup(), now_ms())
-        {
-            Some(label) if is_current => label,
-            None if is_current || tables.enabled().is_some() => return piece,
-            Some(_) | None => Label::UNKNOWN,
-        };
-        piece.labelled(label)
+        let label =
+            match broadcast::label(&tables, (key, &segment), &pending, self.setup(), now_ms()) {
+                Some(label) if is_current => label,
+                None if is_current || tables.enabled().is_some() => return segment,
+                Some(_) | None => Label::UNKNOWN,
+            };
+        segment.labelled(label)
     }
 
     /// Stores the observations until the origin ends.

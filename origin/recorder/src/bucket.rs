@@ -1,4 +1,4 @@
-//! Recordings in an object store, such as S3, under the same names as in the folder. So origins that upload a piece twice
+//! Recordings in an object store, such as S3, under the same names as in the folder. So origins that upload a segment twice
 //! write the same.
 
 mod client;
@@ -20,7 +20,7 @@ use object_store::list::{PaginatedListOptions, PaginatedListStore as _};
 use object_store::path::{Path, PathPart};
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _};
 use parking_lot::Mutex;
-use recording::Piece;
+use recording::Segment;
 use recording::packed::List;
 
 pub use self::client::Retries;
@@ -74,7 +74,7 @@ pub(super) struct Scan {
     token: Option<String>,
     is_over: bool,
     /// The folders that may have more segments.
-    open: BTreeMap<String, Vec<Piece>>,
+    open: BTreeMap<String, Vec<Segment>>,
 }
 
 impl Bucket {
@@ -103,8 +103,8 @@ impl Bucket {
         parts.map(part).collect()
     }
 
-    fn path(&self, key: &StreamKey, piece: &Piece) -> Path {
-        self.folder(&key.to_string()).join(piece.to_string())
+    fn path(&self, key: &StreamKey, segment: &Segment) -> Path {
+        self.folder(&key.to_string()).join(segment.to_string())
     }
 
     pub(super) fn address(&self) -> &str {
@@ -125,7 +125,7 @@ impl Bucket {
     async fn first_page(&self, key: &StreamKey) -> io::Result<(List, bool)> {
         let (folder, mut list) = (self.folder(&key.to_string()), List::default());
         let (objects, token) = self.page(&folder, PaginatedListOptions::default()).await?;
-        list.insert(&pieces(&objects));
+        list.insert(&segments(&objects));
         Ok((list, token.is_some()))
     }
 
@@ -133,7 +133,7 @@ impl Bucket {
         let (folder, mut list) = (self.folder(&key.to_string()), List::default());
         // Names sort by time.
         let offset = (since_ms > 0).then(|| format!("{folder}/{since_ms:013}"));
-        self.pages(&folder, offset, &mut |it| list.insert(&pieces(&it)))
+        self.pages(&folder, offset, &mut |it| list.insert(&segments(&it)))
             .await?;
         Ok(list)
     }
@@ -190,7 +190,7 @@ impl Bucket {
     pub(super) async fn scan(
         &self,
         scan: &mut Scan,
-    ) -> io::Result<Option<Vec<(StreamKey, Vec<Piece>)>>> {
+    ) -> io::Result<Option<Vec<(StreamKey, Vec<Segment>)>>> {
         if scan.is_over {
             return Ok(None);
         }
@@ -215,12 +215,12 @@ impl Bucket {
                 .strip_prefix(&root)
                 .unwrap_or_default();
             if let Some((folder, name)) = last.rsplit_once('/')
-                && let Ok(piece) = name.parse()
+                && let Ok(segment) = name.parse()
             {
                 scan.open
                     .entry(format!("{folder}/"))
                     .or_default()
-                    .push(piece);
+                    .push(segment);
             }
         }
         scan.is_over = page.page_token.is_none();
@@ -228,9 +228,9 @@ impl Bucket {
         let has_more =
             |folder: &str| !scan.is_over && (last.is_empty() || last.starts_with(folder));
         let complete = scan.open.extract_if(.., |folder, _| !has_more(folder));
-        let named = |(folder, mut pieces): (String, Vec<Piece>)| {
-            pieces.sort();
-            Some((stream_named(folder.trim_end_matches('/'))?, pieces))
+        let named = |(folder, mut segments): (String, Vec<Segment>)| {
+            segments.sort();
+            Some((stream_named(folder.trim_end_matches('/'))?, segments))
         };
         Ok(Some(complete.filter_map(named).collect()))
     }
@@ -245,16 +245,21 @@ impl Bucket {
     }
 
     /// Uploads a segment.
-    pub(super) async fn put(&self, key: &StreamKey, piece: Piece, file: Bytes) -> io::Result<()> {
-        let path = self.path(key, &piece);
+    pub(super) async fn put(
+        &self,
+        key: &StreamKey,
+        segment: Segment,
+        file: Bytes,
+    ) -> io::Result<()> {
+        let path = self.path(key, &segment);
         self.store.put(&path, file.into()).await.map_err(plain)?;
-        self.note_uploaded(key, piece);
+        self.note_uploaded(key, segment);
         Ok(())
     }
 
     /// The file of a segment.
-    pub async fn read(&self, key: &StreamKey, piece: &Piece) -> io::Result<Bytes> {
-        let path = self.path(key, piece);
+    pub async fn read(&self, key: &StreamKey, segment: &Segment) -> io::Result<Bytes> {
+        let path = self.path(key, segment);
         let read = tokio::time::timeout(READ_TIMEOUT, self.get(&path)).await;
         read.unwrap_or_else(|_| Err(io::Error::other(Problem::Slow.to_string())))
     }
@@ -265,12 +270,12 @@ impl Bucket {
     }
 
     /// Removes segments of a stream, and the index that has their names.
-    pub async fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<()> {
-        if pieces.is_empty() {
+    pub async fn remove(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<()> {
+        if segments.is_empty() {
             return Ok(());
         }
         let mut paths = self.index_objects(key).await?;
-        paths.extend(pieces.iter().map(|piece| self.path(key, piece)));
+        paths.extend(segments.iter().map(|segment| self.path(key, segment)));
         let removed = self.note_removal(Some(key), self.delete(paths).await);
         // What is left is listed again.
         self.listings.lock().remove(key);
@@ -286,11 +291,11 @@ impl Bucket {
     }
 }
 
-fn pieces(objects: &[Path]) -> Vec<Piece> {
+fn segments(objects: &[Path]) -> Vec<Segment> {
     let names = objects.iter().filter_map(Path::filename);
-    let mut pieces: Vec<Piece> = names.filter_map(|name| name.parse().ok()).collect();
-    pieces.sort();
-    pieces
+    let mut segments: Vec<Segment> = names.filter_map(|name| name.parse().ok()).collect();
+    segments.sort();
+    segments
 }
 
 /// An error of the object store, in one line.

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use futures_util::StreamExt as _;
 use ledger::tables::{Draft, Write};
 use model::{Epoch, LogIndex, OriginId, StreamKey, VhostName};
-use recording::{Catalog, LogStart, Piece, Recording, Started};
+use recording::{Catalog, LogStart, Recording, Segment, Started};
 use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::debug;
@@ -113,17 +113,17 @@ pub(super) async fn transact(
 pub(super) async fn adopt(
     raft: &RaftHandle,
     key: &StreamKey,
-    pieces: &[Piece],
+    segments: &[Segment],
 ) -> Result<Row, Status> {
     raft.barrier().await?;
-    let adopt = &mut |row: &mut Row| row.catalog.adopt(pieces.iter().copied(), false);
+    let adopt = &mut |row: &mut Row| row.catalog.adopt(segments.iter().copied(), false);
     update(raft, key, adopt).await
 }
 
 /// What the recorder of this origin has done.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Note {
-    Stored(Piece, Ending),
+    Stored(Segment, Ending),
     /// See [`Catalog::note_replaced`].
     Replaced(Epoch),
     /// See [`Catalog::note_complete`].
@@ -182,11 +182,11 @@ async fn write_note(
         }
         for note in &notes {
             match note {
-                Note::Stored(piece, ending) => {
-                    is_whole &= row.catalog.note_stored(piece);
-                    is_whole &= row.catalog.is_numbered(piece);
+                Note::Stored(segment, ending) => {
+                    is_whole &= row.catalog.note_stored(segment);
+                    is_whole &= row.catalog.is_numbered(segment);
                     if *ending == Ending::Boundary {
-                        row.catalog.note_whole(piece);
+                        row.catalog.note_whole(segment);
                     }
                 }
                 Note::Complete(epoch) => row.catalog.note_complete(*epoch),

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use fabric::pieces;
-use fabric::v1::piece_query::Purpose;
+use fabric::segments;
+use fabric::v1::segment_query::Purpose;
 use futures_util::StreamExt as _;
 use model::StreamKey;
 use recording::Finished;
@@ -31,7 +31,7 @@ const COPIED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The queue of segments to copy.
 pub(super) struct Copying {
-    pieces: mpsc::UnboundedSender<Queued>,
+    segments: mpsc::UnboundedSender<Queued>,
     /// The numbers of the segments in the queue.
     queued: watch::Sender<BTreeSet<u64>>,
     next: AtomicU64,
@@ -55,9 +55,9 @@ impl Copying {
         stores: Stores,
         repair: Repair,
     ) -> (Self, JoinHandle<()>) {
-        let (pieces, queue) = mpsc::unbounded_channel::<Queued>();
+        let (segments, queue) = mpsc::unbounded_channel::<Queued>();
         let this = Self {
-            pieces,
+            segments,
             queued: watch::Sender::default(),
             next: AtomicU64::new(0),
             runtime: Handle::current(),
@@ -77,7 +77,7 @@ impl Copying {
                 if !copy(copies, &stores, &repair, &key, &finished, &trace).await {
                     repair.check(&key);
                 }
-                uncopied.fetch_sub(finished.piece.bytes, Ordering::Relaxed);
+                uncopied.fetch_sub(finished.segment.bytes, Ordering::Relaxed);
                 repair.copying().fetch_sub(1, Ordering::Relaxed);
                 queued.send_if_modified(|it| it.remove(&number));
             });
@@ -92,11 +92,11 @@ impl Copying {
             return self.repair.check(key);
         }
         self.uncopied
-            .fetch_add(finished.piece.bytes, Ordering::Relaxed);
+            .fetch_add(finished.segment.bytes, Ordering::Relaxed);
         self.repair.copying().fetch_add(1, Ordering::Relaxed);
         let (number, key) = (self.next.fetch_add(1, Ordering::Relaxed), key.clone());
         self.queued.send_if_modified(|it| it.insert(number));
-        let _ = self.pieces.send(Queued {
+        let _ = self.segments.send(Queued {
             number,
             key,
             finished,
@@ -121,7 +121,7 @@ async fn copy(
     stores: &Stores,
     repair: &Repair,
     key: &StreamKey,
-    Finished { piece, data }: &Finished,
+    Finished { segment, data }: &Finished,
     trace: &SegmentTrace,
 ) -> bool {
     let Some(mut peers) = stores.peers() else {
@@ -131,17 +131,17 @@ async fn copy(
     peers.retain(|peer| !leaving.contains(&peer.node.0.get()));
     // The copy of this origin does not count if the origin is about to be removed.
     let own = usize::from(leaving.is_empty());
-    let mut missing = (pieces::copies_of(copies, peers.len() + own) - own).min(peers.len());
+    let mut missing = (segments::copies_of(copies, peers.len() + own) - own).min(peers.len());
     peers.sort_by_cached_key(|peer| (peer.health.is_none(), preference(key, &peer.name)));
     for peer in peers {
         if missing == 0 {
             break;
         }
         let mut phase = trace.copy(&peer.name);
-        match peer.store((key, piece), data, Purpose::Copy.into()).await {
+        match peer.store((key, segment), data, Purpose::Copy.into()).await {
             Ok(()) => missing -= 1,
             Err(why) => {
-                debug!(origin = peer.name, why = why.message(), %piece, "no copy there");
+                debug!(origin = peer.name, why = why.message(), %segment, "no copy there");
                 phase.set("error.type", "copy_failed");
                 phase.fail(why.message().to_owned());
             }

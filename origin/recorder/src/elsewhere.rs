@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::{PieceQuery, RecordingList, RecordingQuery};
+use fabric::v1::{RecordingList, RecordingQuery, SegmentQuery};
 use futures_util::TryStreamExt as _;
 use model::{Epoch, StreamKey};
 use node::origins::{Origin, ask_all, ask_any};
 use node::task::boxed;
-use recording::{Catalog, Outline, Piece, Timeline, packed};
+use recording::{Catalog, Outline, Segment, Timeline, packed};
 use tonic::{Code, Status};
 
 use origin_raft::RaftHandle;
@@ -16,8 +16,8 @@ use origin_raft::RaftHandle;
 /// How long an origin may take.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// How long a piece may take.
-const PIECE_PATIENCE: Duration = Duration::from_secs(30);
+/// How long a segment may take.
+const SEGMENT_PATIENCE: Duration = Duration::from_secs(30);
 
 /// Asks all origins, this one included.
 #[derive(Clone)]
@@ -57,15 +57,15 @@ impl Elsewhere {
     async fn join(&self, key: &StreamKey, query: RecordingQuery) -> Timeline {
         let (outline, is_file) = self.lists(key, query).await;
         if is_file {
-            return Timeline::new(outline.pieces);
+            return Timeline::new(outline.segments);
         }
         let row = super::catalog::read(&self.0, key).await.ok().flatten();
         outline.timeline(&row.map(|row| row.catalog).unwrap_or_default())
     }
 
     /// The segments and [folds](Outline) of a stream. Those of origins that do not answer are missing.
-    pub async fn pieces(&self, key: &StreamKey) -> Vec<Piece> {
-        self.lists(key, outlined()).await.0.pieces
+    pub async fn segments(&self, key: &StreamKey) -> Vec<Segment> {
+        self.lists(key, outlined()).await.0.segments
     }
 
     /// The segments and folds of one publish that were neither deleted nor replaced.
@@ -75,8 +75,8 @@ impl Elsewhere {
 
     /// The same without folds.
     pub(super) async fn of_publish(&self, key: &StreamKey, epoch: Epoch) -> Timeline {
-        let pieces = self.pieces(key).await.into_iter();
-        let walls = pieces.filter(|it| it.epoch == epoch).map(|it| it.wall_ms);
+        let segments = self.segments(key).await.into_iter();
+        let walls = segments.filter(|it| it.epoch == epoch).map(|it| it.wall_ms);
         let Some(since_ms) = walls.min() else {
             return Timeline::default();
         };
@@ -89,18 +89,18 @@ impl Elsewhere {
 
     async fn publish_in(&self, key: &StreamKey, epoch: Epoch, query: RecordingQuery) -> Timeline {
         let (listed, catalog) = tokio::join!(self.lists(key, query), self.current_catalog(key));
-        let mut pieces = listed.0.pieces;
-        pieces.retain(|piece| piece.epoch == epoch);
+        let mut segments = listed.0.segments;
+        segments.retain(|segment| segment.epoch == epoch);
         Timeline::new(match catalog {
-            Some(catalog) => catalog.kept(pieces),
-            None => pieces,
+            Some(catalog) => catalog.kept(segments),
+            None => segments,
         })
     }
 
     /// Whether one of these segments of a publish was deleted or replaced.
-    pub(super) async fn has_deleted(&self, key: &StreamKey, pieces: &[Piece]) -> bool {
+    pub(super) async fn has_deleted(&self, key: &StreamKey, segments: &[Segment]) -> bool {
         let catalog = self.current_catalog(key).await;
-        catalog.is_some_and(|it| it.kept(pieces.iter().copied()).len() < pieces.len())
+        catalog.is_some_and(|it| it.kept(segments.iter().copied()).len() < segments.len())
     }
 
     /// The catalog after a read barrier, because an origin that was paused has missed deletions. Without a majority, this
@@ -123,17 +123,17 @@ impl Elsewhere {
                 &packed::unpack(&list.packed).unwrap_or_default(),
                 &list.folds,
             );
-            all.pieces.extend(list.newest.parse::<Piece>());
+            all.segments.extend(list.newest.parse::<Segment>());
         }
         (all, is_file)
     }
 
     /// The segment that the origin of this name is making of a stream, if it records it.
-    pub(super) async fn open_piece(
+    pub(super) async fn open_segment(
         &self,
         origin: &str,
         key: &StreamKey,
-    ) -> Result<Option<Piece>, Status> {
+    ) -> Result<Option<Segment>, Status> {
         let mut members = self.0.addresses().members().into_iter();
         let Some((_, _, Some(address))) = members.find(|member| member.1 == origin) else {
             return Ok(None);
@@ -158,11 +158,11 @@ impl Elsewhere {
         Ok(list.ok_or_else(why)?.newest.parse().ok())
     }
 
-    /// The file of a piece, from any origin that has it.
-    pub async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Vec<u8>, Status> {
-        let mut refused = Status::not_found("no origin has this piece");
-        let mut answers = ask_any(self.origins(), PIECE_PATIENCE, |origin| {
-            boxed(load(RecordingsClient::new(origin), key, piece))
+    /// The file of a segment, from any origin that has it.
+    pub async fn read(&self, key: &StreamKey, segment: &Segment) -> Result<Vec<u8>, Status> {
+        let mut refused = Status::not_found("no origin has this segment");
+        let mut answers = ask_any(self.origins(), SEGMENT_PATIENCE, |origin| {
+            boxed(load(RecordingsClient::new(origin), key, segment))
         });
         while let Some(answer) = answers.next().await {
             match answer {
@@ -191,12 +191,12 @@ fn outlined() -> RecordingQuery {
 pub(super) async fn load(
     mut origin: RecordingsClient<Origin>,
     key: &StreamKey,
-    piece: &Piece,
+    segment: &Segment,
 ) -> Result<Vec<u8>, Status> {
-    let query = PieceQuery {
+    let query = SegmentQuery {
         key: Some(key.into()),
-        piece: piece.to_string(),
-        ..PieceQuery::default()
+        segment: segment.to_string(),
+        ..SegmentQuery::default()
     };
     let (mut messages, mut file) = (origin.read(query).await?.into_inner(), Vec::new());
     while let Some(message) = messages.message().await? {

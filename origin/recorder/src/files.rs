@@ -1,8 +1,8 @@
 //! Files for people: recordings as MP4 or FLV, of a certain length, in a folder (`record.files`, or that of a rule).
 //!
-//! The origin that carries a publish when a file becomes complete writes it, from the pieces of all origins. It notes the file
+//! The origin that carries a publish when a file becomes complete writes it, from the segments of all origins. It notes the file
 //! before, and writes it after the next start if it is killed meanwhile. The next origin does not know how far the lost one has
-//! come, and makes its last pieces again. So it writes their files unless they are in the folder.
+//! come, and makes its last segments again. So it writes their files unless they are in the folder.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, TryLockError};
@@ -15,7 +15,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::BytesMut;
 use model::{Epoch, StreamKey, VhostName};
 use node::problems::LastError;
-use recording::{Content, Entry, Exporter, Format, Piece, Timeline};
+use recording::{Content, Entry, Exporter, Format, Segment, Timeline};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -34,8 +34,8 @@ const PUBLISHES_MAX: usize = 10_000;
 
 /// What happens to recordings here.
 pub(super) enum News {
-    /// A piece was stored.
-    Stored(StreamKey, Piece),
+    /// A segment was stored.
+    Stored(StreamKey, Segment),
     /// A publish is over.
     Ended(StreamKey, Epoch),
 }
@@ -59,7 +59,7 @@ struct Writer {
 
 /// A publish that this origin carries.
 struct Publish {
-    /// Its first piece here: files that end before it begins are those of another origin.
+    /// Its first segment here: files that end before it begins are those of another origin.
     first: u64,
     checked_ms: u64,
     /// The next file.
@@ -118,20 +118,20 @@ impl Files {
 impl Writer {
     async fn handle(&mut self, news: News) {
         match news {
-            News::Stored(key, piece) => {
+            News::Stored(key, segment) => {
                 if self.publishes.len() >= PUBLISHES_MAX {
                     self.publishes.pop_first();
                 }
-                let publish = self.publishes.entry((key.clone(), piece.epoch));
+                let publish = self.publishes.entry((key.clone(), segment.epoch));
                 let publish = publish.or_insert(Publish {
-                    first: piece.first,
-                    checked_ms: piece.time.0,
+                    first: segment.first,
+                    checked_ms: segment.time.0,
                     next: 0,
                 });
                 let every = CHECK_MS.min(self.rules.of(&key).files.length_ms());
-                if every > 0 && piece.time.0.saturating_sub(publish.checked_ms) >= every {
-                    publish.checked_ms = piece.time.0;
-                    self.write_complete(&key, piece.epoch, false).await;
+                if every > 0 && segment.time.0.saturating_sub(publish.checked_ms) >= every {
+                    publish.checked_ms = segment.time.0;
+                    self.write_complete(&key, segment.epoch, false).await;
                 }
             }
             News::Ended(key, epoch) => {
@@ -149,41 +149,43 @@ impl Writer {
         };
         let newest = all.keys().next_back().copied().unwrap_or_default();
         let mut complete = Vec::new();
-        for (number, pieces) in all {
-            let is_own = pieces.last().is_some_and(|last| last.next >= publish.first);
+        for (number, segments) in all {
+            let is_own = segments
+                .last()
+                .is_some_and(|last| last.next >= publish.first);
             if number >= publish.next && is_own && (is_over || number < newest) {
-                complete.push((number, pieces));
+                complete.push((number, segments));
                 publish.next = number + 1;
             }
         }
-        for (number, pieces) in complete {
-            self.write_noted(key, epoch, number, &pieces).await;
+        for (number, segments) in complete {
+            self.write_noted(key, epoch, number, &segments).await;
         }
     }
 
-    /// The pieces of each file of a publish. They depend on the recording alone.
-    async fn parts(&self, key: &StreamKey, epoch: Epoch) -> BTreeMap<u64, Vec<Piece>> {
+    /// The segments of each file of a publish. They depend on the recording alone.
+    async fn parts(&self, key: &StreamKey, epoch: Epoch) -> BTreeMap<u64, Vec<Segment>> {
         let timeline = self.elsewhere.of_publish(key, epoch).await;
         let length_ms = self.rules.of(key).files.length_ms();
-        let mut parts: BTreeMap<u64, Vec<Piece>> = BTreeMap::new();
+        let mut parts: BTreeMap<u64, Vec<Segment>> = BTreeMap::new();
         for entry in timeline.entries() {
             let number = entry.position_ms.checked_div(length_ms);
             let part = parts.entry(number.unwrap_or_default()).or_default();
-            part.push(entry.piece);
+            part.push(entry.segment);
         }
         parts
     }
 
-    async fn write_noted(&self, key: &StreamKey, epoch: Epoch, number: u64, pieces: &[Piece]) {
+    async fn write_noted(&self, key: &StreamKey, epoch: Epoch, number: u64, segments: &[Segment]) {
         let note = self.notes.join(format!("{}-{number}", epoch.0));
         let noted =
             node::private::create_folders(&self.notes).and_then(|()| fs::write(&note, key.path()));
         if let Err(error) = noted {
             warn!(stream = %key, %error, "cannot note that a file is written");
         }
-        match self.write_all(key, epoch, pieces).await {
+        match self.write_all(key, epoch, segments).await {
             Ok(()) => self.error.set(None),
-            Err(_) if self.elsewhere.has_deleted(key, pieces).await => {
+            Err(_) if self.elsewhere.has_deleted(key, segments).await => {
                 info!(stream = %key, "a recording was deleted or replaced before its file was written");
             }
             Err(error) => {
@@ -207,16 +209,21 @@ impl Writer {
             let path = fs::read_to_string(&note).unwrap_or_default();
             let key = StreamKey::at_path(VhostName::default_vhost(), &path);
             if let (Some((epoch, number)), Ok(key)) = (numbers, key)
-                && let Some(pieces) = self.parts(&key, epoch).await.remove(&number)
+                && let Some(segments) = self.parts(&key, epoch).await.remove(&number)
             {
-                self.write_noted(&key, epoch, number, &pieces).await;
+                self.write_noted(&key, epoch, number, &segments).await;
             }
             let _ = fs::remove_file(note);
         }
     }
 
-    /// Writes the file of these pieces, or several if a codec changes in a way that MP4 cannot follow.
-    async fn write_all(&self, key: &StreamKey, epoch: Epoch, pieces: &[Piece]) -> io::Result<()> {
+    /// Writes the file of these segments, or several if a codec changes in a way that MP4 cannot follow.
+    async fn write_all(
+        &self,
+        key: &StreamKey,
+        epoch: Epoch,
+        segments: &[Segment],
+    ) -> io::Result<()> {
         let settings = &self.rules.of(key).files;
         // The configuration may have changed since the file was noted.
         let Some(folder) = &settings.folder else {
@@ -227,7 +234,7 @@ impl Writer {
             Some(ending) if ending == "flv" => Format::Flv,
             Some(_) | None => Format::Mp4,
         };
-        let timeline = Timeline::new(pieces.iter().copied());
+        let timeline = Timeline::new(segments.iter().copied());
         let mut exporter = Exporter::new(format);
         for entry in timeline.entries() {
             exporter.push(entry, &self.content(key, entry).await?);
@@ -238,7 +245,7 @@ impl Writer {
             return Err(io::Error::other(why));
         }
         for file in &export.files {
-            let began = file.reels.first().map_or(0, |it| it.entry.piece.wall_ms);
+            let began = file.reels.first().map_or(0, |it| it.entry.segment.wall_ms);
             // Without a path, another origin has written it, or does.
             let Some(path) = self.write(key, file, &path(began), began).await? else {
                 continue;
@@ -303,9 +310,9 @@ impl Writer {
     }
 
     async fn content(&self, key: &StreamKey, entry: &Entry) -> io::Result<Content> {
-        let file = self.elsewhere.read(key, &entry.piece).await;
+        let file = self.elsewhere.read(key, &entry.segment).await;
         let file = file.map_err(|status| io::Error::other(status.message().to_owned()))?;
-        Content::read(&entry.piece, BytesMut::from(&file[..])).map_err(io::Error::other)
+        Content::read(&entry.segment, BytesMut::from(&file[..])).map_err(io::Error::other)
     }
 }
 

@@ -1,6 +1,6 @@
-//! The recordings of an origin as files: `live/_definst_/a/` has the pieces of the stream `live/a`.
+//! The recordings of an origin as files: `live/_definst_/a/` has the segments of the stream `live/a`.
 //!
-//! A file has the name of a piece only when it is whole. What a crash leaves behind has another name, or not the length
+//! A file has the name of a segment only when it is whole. What a crash leaves behind has another name, or not the length
 //! that its name says. The folder `.selvage` has the [manifests], the [indexes], the [markers] and the [trash].
 
 pub(crate) mod aliases;
@@ -23,8 +23,8 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 use bytes::Bytes;
 use model::{StreamKey, VhostName};
 use parking_lot::Mutex;
-use recording::Piece;
-use recording::limits::PIECE_BYTES_MAX;
+use recording::Segment;
+use recording::limits::SEGMENT_BYTES_MAX;
 use recording::manifest::Change;
 
 use self::aliases::first_alias;
@@ -75,15 +75,15 @@ const LOST_AND_FOUND: &str = "lost+found";
 const REMOVALS: usize = 256;
 
 /// How much the disk takes in [`TURN`], bytes. The log of the origins may be on the same disk, and waits behind what is
-/// being written. So a slow disk gets pieces in small parts.
+/// being written. So a slow disk gets segments in small parts.
 #[derive(Debug)]
 struct Pace(AtomicUsize);
 
-/// How long others wait for the disk while a piece is written, about.
+/// How long others wait for the disk while a segment is written, about.
 const TURN: Duration = Duration::from_millis(100);
 
-/// The least and the greatest part of a piece that is written at a time. Each costs a change of the file system's journal.
-const PARTS: RangeInclusive<usize> = 64 << 10..=PIECE_BYTES_MAX;
+/// The least and the greatest part of a segment that is written at a time. Each costs a change of the file system's journal.
+const PARTS: RangeInclusive<usize> = 64 << 10..=SEGMENT_BYTES_MAX;
 
 impl Pace {
     fn part(&self) -> usize {
@@ -104,7 +104,7 @@ impl Pace {
 /// What the name of a file that is being written ends with.
 const UNFINISHED: &str = ".part";
 
-/// How often a piece is written whose folder is removed meanwhile, because it was empty.
+/// How often a segment is written whose folder is removed meanwhile, because it was empty.
 const ATTEMPTS: usize = 4;
 
 /// Folders below one another. A stream's path has 511 bytes, at most.
@@ -165,19 +165,19 @@ impl Folder {
         Err(io::Error::new(io::ErrorKind::NotFound, why))
     }
 
-    fn file(&self, key: &StreamKey, piece: &Piece) -> PathBuf {
-        self.of(key).join(piece.to_string())
+    fn file(&self, key: &StreamKey, segment: &Segment) -> PathBuf {
+        self.of(key).join(segment.to_string())
     }
 
     fn own(&self, name: &str) -> PathBuf {
         self.path().join(OWN).join(name)
     }
 
-    /// Stores a piece, in the place of any file of its name. Unless it is `vouched` for, the repair decides whether to claim it.
+    /// Stores a segment, in the place of any file of its name. Unless it is `vouched` for, the repair decides whether to claim it.
     pub fn put(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         data: &[Bytes],
         vouched: Option<Vouched>,
     ) -> io::Result<()> {
@@ -186,9 +186,12 @@ impl Folder {
                 "{OWN} is no name for an application that records"
             )));
         }
-        let (folder, path) = (self.of(key), self.file(key, piece));
-        // Two origins may send the same piece at the same time.
-        let unfinished = folder.join(format!("{piece}.{:x}{UNFINISHED}", node::random::nonzero()));
+        let (folder, path) = (self.of(key), self.file(key, segment));
+        // Two origins may send the same segment at the same time.
+        let unfinished = folder.join(format!(
+            "{segment}.{:x}{UNFINISHED}",
+            node::random::nonzero()
+        ));
         let finish = |file: File| {
             if let Some(stored_ms) = vouched.and_then(|it| it.stored_ms) {
                 // The age of a segment does not begin again with each copy.
@@ -199,9 +202,13 @@ impl Folder {
             if let (Some(Vouched { checksum, .. }), Ok(about)) = (vouched, file.metadata()) {
                 let stamp = stamp(&about);
                 // Without this line, the next sweep claims and verifies the file.
-                let _ = self.note(&held, key, [(piece, Change::Verified { checksum, stamp })]);
+                let _ = self.note(
+                    &held,
+                    key,
+                    [(segment, Change::Verified { checksum, stamp })],
+                );
             } else {
-                held.note(piece, None);
+                held.note(segment, None);
             }
             Ok(())
         };
@@ -277,33 +284,33 @@ impl Folder {
         Ok(all)
     }
 
-    /// How long ago a piece was written.
-    pub fn age(&self, key: &StreamKey, piece: &Piece) -> io::Result<Duration> {
-        let written = fs::metadata(self.file(key, piece))?.modified()?;
+    /// How long ago a segment was written.
+    pub fn age(&self, key: &StreamKey, segment: &Segment) -> io::Result<Duration> {
+        let written = fs::metadata(self.file(key, segment))?.modified()?;
         Ok(written.elapsed().unwrap_or_default())
     }
 
-    /// Removes pieces of a stream for good, and its folder if nothing is left. Returns how many were there.
-    pub fn remove(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<u64> {
-        self.take_out(key, pieces, |_, path| fs::remove_file(path))
+    /// Removes segments of a stream for good, and its folder if nothing is left. Returns how many were there.
+    pub fn remove(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<u64> {
+        self.take_out(key, segments, |_, path| fs::remove_file(path))
     }
 
-    /// `take` makes the file of a piece disappear. One that fails does not hold up the others.
+    /// `take` makes the file of a segment disappear. One that fails does not hold up the others.
     fn take_out(
         &self,
         key: &StreamKey,
-        pieces: &[Piece],
-        take: impl Fn(&Piece, &Path) -> io::Result<()>,
+        segments: &[Segment],
+        take: impl Fn(&Segment, &Path) -> io::Result<()>,
     ) -> io::Result<u64> {
         if self.check_spelling(key).is_err() {
             return Ok(0);
         }
         let (folder, mut removed, mut result) = (self.of(key), 0, Ok(()));
-        for some in pieces.chunks(REMOVALS) {
+        for some in segments.chunks(REMOVALS) {
             let (held, mut gone) = (self.hold(key), Vec::new());
-            for piece in some {
-                let path = self.file(key, piece);
-                match take(piece, &path) {
+            for segment in some {
+                let path = self.file(key, segment);
+                match take(segment, &path) {
                     Ok(()) => removed += 1,
                     Err(error) if is_absent(&error) && !path.exists() => {}
                     Err(error) => {
@@ -314,7 +321,7 @@ impl Folder {
                         continue;
                     }
                 }
-                gone.push((piece, Change::Removed));
+                gone.push((segment, Change::Removed));
             }
             let mut empty = folder.ancestors().take_while(|it| *it != self.path());
             if empty.next().is_some_and(|it| fs::remove_dir(it).is_ok()) {
@@ -328,12 +335,12 @@ impl Folder {
         result.map(|()| removed)
     }
 
-    /// All streams with a recording, and its pieces.
-    pub fn all(&self) -> io::Result<Vec<(StreamKey, Vec<Piece>)>> {
+    /// All streams with a recording, and its segments.
+    pub fn all(&self) -> io::Result<Vec<(StreamKey, Vec<Segment>)>> {
         let streams = self.streams()?.streams.into_iter();
-        let listed = |key| Ok((self.pieces(&key, &(0..u64::MAX))?, key));
+        let listed = |key| Ok((self.segments(&key, &(0..u64::MAX))?, key));
         streams
-            .map(|key| listed(key).map(|(pieces, key)| (key, pieces)))
+            .map(|key| listed(key).map(|(segments, key)| (key, segments)))
             .collect()
     }
 
@@ -363,7 +370,7 @@ impl Folder {
                         let is_searched =
                             depth < DEPTH_MAX && (depth > 0 || entry.file_name() != OWN);
                         folders.extend(is_searched.then(|| (entry.path(), depth + 1)));
-                    } else if piece(&entry).is_some() {
+                    } else if segment(&entry).is_some() {
                         has_segments = true;
                     } else {
                         visit(&entry);
@@ -411,7 +418,7 @@ fn remove_if_unfinished(file: &fs::DirEntry, age: Duration) {
     let is_unfinished = file.file_name().to_str().is_some_and(|name| {
         let name = name.strip_suffix(UNFINISHED);
         let name = name.and_then(|name| name.split_inclusive(".flv").next());
-        name.is_some_and(|name| name.parse::<Piece>().is_ok())
+        name.is_some_and(|name| name.parse::<Segment>().is_ok())
     });
     let changed = || file.metadata()?.modified();
     let is_old = || changed().is_ok_and(|at| at.elapsed().is_ok_and(|it| it >= age));
@@ -427,7 +434,7 @@ fn is_absent(error: &io::Error) -> bool {
     )
 }
 
-fn piece(entry: &fs::DirEntry) -> Option<Piece> {
+fn segment(entry: &fs::DirEntry) -> Option<Segment> {
     entry.file_name().to_str()?.parse().ok()
 }
 
@@ -441,8 +448,8 @@ mod tests {
         StreamKey::at_path(VhostName::default_vhost(), path).unwrap()
     }
 
-    fn piece(first: u64) -> Piece {
-        Piece {
+    fn segment(first: u64) -> Segment {
+        Segment {
             wall_ms: 1_766_000_000_000 + first,
             epoch: Epoch(1),
             first,
@@ -456,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_are_found_under_the_names_of_their_streams() {
+    fn segments_are_found_under_the_names_of_their_streams() {
         let temporary = tempfile::tempdir().unwrap();
         let folder = Folder::new(temporary.path().join("recordings"), Record::default());
         assert!(folder.free().unwrap() > 0);
@@ -471,32 +478,42 @@ mod tests {
         ];
         for name in names {
             for first in [0, 1] {
-                folder.put(&key(name), &piece(first), &data, None).unwrap();
+                folder
+                    .put(&key(name), &segment(first), &data, None)
+                    .unwrap();
             }
         }
-        let unfinished = folder.of(&key("live/a")).join("film.flv.part");
+        let unfinished = folder.of(&key("live/a")).join("vod.flv.part");
         fs::write(&unfinished, "half").unwrap();
         let mut expected = names.map(key);
         expected.sort();
         let all = folder.all().unwrap();
         assert!(all.iter().map(|(key, _)| key).eq(&expected), "{all:?}");
-        assert!(all.iter().all(|(_, pieces)| pieces.len() == 2));
-        let crashed = folder.of(&key("live/a")).join(format!("{}.part", piece(2)));
+        assert!(all.iter().all(|(_, segments)| segments.len() == 2));
+        let crashed = folder
+            .of(&key("live/a"))
+            .join(format!("{}.part", segment(2)));
         fs::write(&crashed, "half").unwrap();
         folder.remove_unfinished(Duration::from_secs(60)).unwrap();
         assert!(crashed.exists(), "it may still be written");
         folder.remove_unfinished(Duration::ZERO).unwrap();
         assert!(!crashed.exists() && unfinished.exists());
         assert_eq!(
-            fs::read(folder.file(&key("live/a"), &piece(1))).unwrap(),
+            fs::read(folder.file(&key("live/a"), &segment(1))).unwrap(),
             vec![b'x'; 3_000]
         );
 
-        let both = [piece(0), piece(1), piece(2)];
+        let both = [segment(0), segment(1), segment(2)];
         assert_eq!(folder.remove(&key("live/a/b"), &both).unwrap(), 2);
-        assert_eq!(folder.pieces(&key("live/a/b"), &(0..u64::MAX)).unwrap(), []);
         assert_eq!(
-            folder.pieces(&key("live/a"), &(0..u64::MAX)).unwrap().len(),
+            folder.segments(&key("live/a/b"), &(0..u64::MAX)).unwrap(),
+            []
+        );
+        assert_eq!(
+            folder
+                .segments(&key("live/a"), &(0..u64::MAX))
+                .unwrap()
+                .len(),
             2
         );
         folder.remove(&key("chat/room/1"), &both).unwrap();
@@ -517,17 +534,17 @@ mod tests {
                 stored_ms: None,
             };
             folder
-                .put(&key, &piece(checksum.into()), &[], Some(vouched))
+                .put(&key, &segment(checksum.into()), &[], Some(vouched))
                 .unwrap();
         };
         put(1);
-        assert_eq!(folder.checksum(&key, &piece(1)), Some(1));
+        assert_eq!(folder.checksum(&key, &segment(1)), Some(1));
         put(2);
         // Reading this text would find no checksum.
         let manifest = fs::read_dir(folder.own("manifests")).unwrap().next();
         let path = manifest.unwrap().unwrap().path();
         fs::write(&path, vec![b' '; fs::read(&path).unwrap().len()]).unwrap();
-        assert_eq!(folder.checksum(&key, &piece(2)), Some(2));
+        assert_eq!(folder.checksum(&key, &segment(2)), Some(2));
     }
 
     #[test]
@@ -540,8 +557,8 @@ mod tests {
         let folder = Folder::new(temporary.path().to_owned(), settings);
         let fill = || {
             let data = [Bytes::from(vec![0; 3_000])];
-            folder.put(&key, &piece(0), &data, None).unwrap();
-            assert_eq!(folder.discard(&key, &[piece(0)]).unwrap(), 1);
+            folder.put(&key, &segment(0), &data, None).unwrap();
+            assert_eq!(folder.discard(&key, &[segment(0)]).unwrap(), 1);
             assert_eq!(folder.all().unwrap(), []);
         };
         let is_empty = || fs::read_dir(folder.own("trash")).unwrap().count() == 0;

@@ -19,7 +19,7 @@ impl Shared {
             tokio::time::sleep(CHECK_EVERY).await;
             let due = self.gaps.lock().due(Instant::now());
             for some in due.chunks(LISTINGS) {
-                let lists = join_all(some.iter().map(|(key, _)| origins.pieces(key))).await;
+                let lists = join_all(some.iter().map(|(key, _)| origins.segments(key))).await;
                 for (suspect, listed) in some.iter().zip(lists) {
                     self.gaps.lock().check(suspect, &listed, Instant::now());
                 }

@@ -2,13 +2,13 @@
 //!
 //! ```text
 //!   publish ─▶ Recorder::begin ─▶ a subscription
-//!   reading: twice a second, streams ─▶ pieces ─▶ storing: files ─▶ copying: other origins
+//!   reading: twice a second, streams ─▶ segments ─▶ storing: files ─▶ copying: other origins
 //!                                                                ├▶ uploading: an object store
 //!                                                                └▶ catalog: the log ◀─▶ repair
 //! ```
 //!
 //! The origin that carries a publish records it. After its loss the next one gets what the publisher's edge has kept,
-//! begins with the piece that was being made, and makes the same pieces from there on.
+//! begins with the segment that was being made, and makes the same segments from there on.
 #![allow(
     missing_docs,
     reason = "only the other crates of the origin use these items"
@@ -22,7 +22,6 @@ mod copies;
 mod copying;
 mod elsewhere;
 mod files;
-pub mod films;
 mod folder;
 mod gaps;
 mod notices;
@@ -37,6 +36,7 @@ mod tails;
 mod teller;
 mod traces;
 mod uploading;
+pub mod vod_files;
 
 use std::collections::{BTreeMap, HashMap, VecDeque, btree_map};
 use std::io;
@@ -53,7 +53,7 @@ use model::{Epoch, RecordMode, StreamKey};
 use node::problems::{LastError, Problems};
 use parking_lot::Mutex;
 use problems::{Code, Inspection};
-use recording::{Finished, Gaps, Piece};
+use recording::{Finished, Gaps, Segment};
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{info, warn};
@@ -77,23 +77,23 @@ use self::stores::Stores;
 use self::storing::Storing;
 use self::teller::Teller;
 use self::uploading::Uploading;
-use crate::films::Films;
+use crate::vod_files::VodFiles;
 use hub::Hub;
 use hub::stream::{OnLink, Output, OutputId, SharedStream, SubscribeRequest, SubscriberId};
 use origin_config::limits::{NOTES_MAX, PAST_MS_MAX};
 use origin_config::{Config, Rules};
 use origin_raft::{Leadership, RaftHandle};
 
-/// How long the last pieces may take to be written.
+/// How long the last segments may take to be written.
 const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long they may take to be copied, and noted in the catalog.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long the newest piece of a recording is shown after an edge has asked for it.
+/// How long the newest segment of a recording is shown after an edge has asked for it.
 const FOLLOWED_TIME: Duration = Duration::from_secs(5);
 
-/// How many states of the newest piece can be read: edges ask for one within 2 s. They share their memory.
+/// How many states of the newest segment can be read: edges ask for one within 2 s. They share their memory.
 const NEWEST_KEPT: usize = 4;
 
 /// What the name of a segment in the trash ends with. No scan takes such a file for a segment.
@@ -107,7 +107,7 @@ pub struct Recorder {
     keep_free: u64,
     max_size: u64,
     remote: Option<Remote>,
-    films: Option<Films>,
+    vod_files: Option<VodFiles>,
     threads: Arc<Mutex<Vec<JoinHandle<()>>>>,
     sending: Arc<Mutex<Option<Sending>>>,
     /// Writes files for people.
@@ -119,7 +119,7 @@ pub struct Recorder {
     finishing: Arc<Mutex<Vec<tokio::task::JoinHandle<()>>>>,
 }
 
-/// The object store, and what moves pieces to it.
+/// The object store, and what moves segments to it.
 #[derive(Clone)]
 struct Remote {
     bucket: Arc<Bucket>,
@@ -142,7 +142,7 @@ struct Shared {
     registry: Mutex<BTreeMap<StreamKey, Entry>>,
     /// The publishes that are fallbacks.
     fallbacks: Mutex<BTreeMap<StreamKey, Epoch>>,
-    /// How many complete pieces of a stream are being written, and cannot be listed yet. Locked last.
+    /// How many complete segments of a stream are being written, and cannot be listed yet. Locked last.
     unwritten: Mutex<BTreeMap<StreamKey, usize>>,
     ready: Mutex<Ready>,
     /// Tails that the reading thread has yet to take.
@@ -159,7 +159,7 @@ struct Entry {
     id: SubscriptionNumber,
     /// It is recorded no longer, and the thread has yet to end it.
     is_stopped: bool,
-    /// When an edge asked last for what there is of the newest piece, and that, a few times.
+    /// When an edge asked last for what there is of the newest segment, and that, a few times.
     followed_at: Option<Instant>,
     newest: VecDeque<Finished>,
     /// How each publish continues the recording.
@@ -225,7 +225,7 @@ impl Recorder {
         let noting = node::task::spawn(catalog::write_notes(raft.clone(), queue, move |key| {
             checking.check(key);
         }));
-        // Pieces are safe in the store.
+        // Segments are safe in the store.
         let copies = config.record.copies;
         let copies = copies.or(remote.as_ref().map(|_| NonZeroU64::MIN));
         let (notices, sending) = Notices::start(
@@ -290,8 +290,8 @@ impl Recorder {
             keep_free: config.record.keep_free,
             max_size: config.record.max_size,
             remote,
-            films: (config.vod.folder.is_some() || config.apps.folder.is_some())
-                .then(|| Films::new(config.vod.folder.clone(), config.apps.folder.clone())),
+            vod_files: (config.vod.folder.is_some() || config.apps.folder.is_some())
+                .then(|| VodFiles::new(config.vod.folder.clone(), config.apps.folder.clone())),
             threads: Arc::new(Mutex::new(vec![thread, writer])),
             sending: Arc::new(Mutex::new(Some(sending))),
             files: Arc::new(Mutex::new(writer_of_files)),
@@ -353,9 +353,9 @@ impl Recorder {
         &self.folder
     }
 
-    /// The films, if there is a folder for them.
-    pub const fn films(&self) -> Option<&Films> {
-        self.films.as_ref()
+    /// The VOD files, if there is a folder for them.
+    pub const fn vod_files(&self) -> Option<&VodFiles> {
+        self.vod_files.as_ref()
     }
 
     /// The object store, if there is one.
@@ -441,12 +441,12 @@ impl Recorder {
         shared.wake_reader();
     }
 
-    /// What there is of the piece that is being made, for players that follow a recording.
-    pub fn newest(&self, key: &StreamKey) -> Option<Piece> {
+    /// What there is of the segment that is being made, for players that follow a recording.
+    pub fn newest(&self, key: &StreamKey) -> Option<Segment> {
         let mut registry = self.shared.registry.lock();
         let entry = registry.get_mut(key)?;
         entry.followed_at = Some(Instant::now());
-        let newest = entry.newest.back().map(|newest| newest.piece);
+        let newest = entry.newest.back().map(|newest| newest.segment);
         if newest.is_none() {
             self.shared.ready.lock().ids.push(entry.id);
             self.shared.wake_reader();
@@ -454,11 +454,11 @@ impl Recorder {
         newest
     }
 
-    /// The file of such a piece.
-    pub fn read_newest(&self, key: &StreamKey, piece: &Piece) -> Option<Bytes> {
+    /// The file of such a segment.
+    pub fn read_newest(&self, key: &StreamKey, segment: &Segment) -> Option<Bytes> {
         let registry = self.shared.registry.lock();
         let mut known = registry.get(key)?.newest.iter();
-        let found = known.find(|it| it.piece == *piece)?.clone();
+        let found = known.find(|it| it.segment == *segment)?.clone();
         drop(registry);
         Some(found.data.concat().into())
     }
@@ -475,7 +475,7 @@ impl Recorder {
         registry.get(key).is_some_and(|entry| !entry.is_stopped)
     }
 
-    /// Whether a recording has ended, and its last pieces cannot be listed yet.
+    /// Whether a recording has ended, and its last segments cannot be listed yet.
     pub fn is_finishing(&self, key: &StreamKey) -> bool {
         match self.shared.registry.lock().get(key) {
             Some(entry) => entry.is_stopped,
@@ -524,7 +524,7 @@ impl Recorder {
         if let Some(remote) = self.remote {
             let finished = tokio::time::timeout(STOP_TIMEOUT, remote.uploading.finish());
             if finished.await.is_err() {
-                warn!("the last pieces of recordings are uploaded after the next start");
+                warn!("the last segments of recordings are uploaded after the next start");
             }
         }
     }
@@ -574,12 +574,12 @@ impl Shared {
         is_followed
     }
 
-    /// A complete piece is about to be written.
+    /// A complete segment is about to be written.
     fn note_complete(&self, key: &StreamKey) {
         *self.unwritten.lock().entry(key.clone()).or_default() += 1;
     }
 
-    /// Such a piece is written, or cannot be.
+    /// Such a segment is written, or cannot be.
     fn note_handled(&self, key: &StreamKey) {
         let mut registry = self.registry.lock();
         if let Some(entry) = registry.get_mut(key) {
@@ -592,7 +592,7 @@ impl Shared {
         }
     }
 
-    /// There is more of the newest piece. It is not shown before the one in front of it is written: players would leave that
+    /// There is more of the newest segment. It is not shown before the one in front of it is written: players would leave that
     /// out.
     fn show(&self, key: &StreamKey, newest: Finished) {
         let mut registry = self.registry.lock();

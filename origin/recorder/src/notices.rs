@@ -123,8 +123,12 @@ impl Server {
         let recorded = match event {
             // This check must not wait for the Raft log, or it would find the first segment of this origin.
             Event::Begin => {
-                let pieces = self.elsewhere.pieces(key).await;
-                Timeline::new(pieces.into_iter().filter(|piece| piece.epoch == epoch))
+                let segments = self.elsewhere.segments(key).await;
+                Timeline::new(
+                    segments
+                        .into_iter()
+                        .filter(|segment| segment.epoch == epoch),
+                )
             }
             Event::Done => self.elsewhere.outline_of_publish(key, epoch).await,
             Event::File(_) => Timeline::default(),
@@ -149,7 +153,7 @@ impl Server {
                 "stream": stream,
                 "publish": epoch.0,
                 "file": format!("/recordings/{stream}.flv"),
-                "began": recorded.entries().first().map(|first| first.piece.wall_ms / 1_000),
+                "began": recorded.entries().first().map(|first| first.segment.wall_ms / 1_000),
                 "milliseconds": recorded.duration_ms(),
                 "bytes": recorded.bytes(),
             }),

@@ -8,7 +8,7 @@ use node::problems::Problems;
 use parking_lot::Mutex;
 use problems::recording::Progress;
 use problems::{Code, Happening, Inspection, Subject, Tracing};
-use recording::Piece;
+use recording::Segment;
 
 /// What the recorder knows of streams that it does not record, or has recorded.
 pub(super) struct Outcomes {
@@ -55,9 +55,9 @@ impl Outcomes {
     }
 
     /// A segment is on the disk. The first one of a publish begins its recording. Returns the frame after the previous segment.
-    pub(super) fn stored(&self, key: &StreamKey, piece: &Piece) -> Option<u64> {
-        let (mut begun, epoch) = (self.begun.lock(), piece.epoch);
-        let previous = begun.insert((key.clone(), epoch), (Instant::now(), piece.next));
+    pub(super) fn stored(&self, key: &StreamKey, segment: &Segment) -> Option<u64> {
+        let (mut begun, epoch) = (self.begun.lock(), segment.epoch);
+        let previous = begun.insert((key.clone(), epoch), (Instant::now(), segment.next));
         if previous.is_none() {
             begun.retain(|_, (at, _)| at.elapsed() < MOVED_AFTER);
             let (stream, epoch) = (key.path(), epoch.0);

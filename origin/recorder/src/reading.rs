@@ -1,4 +1,4 @@
-//! Reads recorded streams and cuts them into pieces, in a thread of its own.
+//! Reads recorded streams and cuts them into segments, in a thread of its own.
 //!
 //! Streams keep some seconds. So they are read twice a second, and not whenever a frame arrives.
 
@@ -177,15 +177,15 @@ impl Reader {
             && self.shared.is_followed(key)
             && let Some(mut newest) = writer.so_far()
         {
-            newest.piece.mode = mode;
-            newest.piece = self.shared.broadcasts.labelled(key, newest.piece);
+            newest.segment.mode = mode;
+            newest.segment = self.shared.broadcasts.labelled(key, newest.segment);
             self.shared.show(key, newest);
         }
         is_over |= self.shared.is_stopped(recorded.stream.key(), id);
         if !is_over {
             return false;
         }
-        // The open piece counts as unwritten from before the recording is gone.
+        // The open segment counts as unwritten from before the recording is gone.
         self.shared.note_complete(recorded.stream.key());
         let has_left = self.shared.leave(&self.hub, &recorded.stream, by);
         if has_left {
@@ -272,7 +272,7 @@ impl Reader {
         }
     }
 
-    /// Stores what there is of the last piece. `is_final`: no other origin goes on with the publish.
+    /// Stores what there is of the last segment. `is_final`: no other origin goes on with the publish.
     fn finish(&self, recorded: &mut Recorded, is_final: bool) {
         self.end_segment(recorded);
         let is_recorded = self.mode(recorded).is_some();
@@ -296,13 +296,13 @@ impl Reader {
 
     fn store(&self, recorded: &mut Recorded, mut finished: Finished, ending: Ending) {
         if let Some(mode) = self.mode(recorded) {
-            finished.piece.mode = mode;
+            finished.segment.mode = mode;
             let key = recorded.stream.key();
-            finished.piece = self.shared.broadcasts.labelled(key, finished.piece);
+            finished.segment = self.shared.broadcasts.labelled(key, finished.segment);
             self.shared.note_complete(key);
-            let trace = recorded.trace.segment(&finished.piece);
+            let trace = recorded.trace.segment(&finished.segment);
             self.storing
-                .push(Work::Piece(key.clone(), finished, ending, trace));
+                .push(Work::Segment(key.clone(), finished, ending, trace));
         }
     }
 }

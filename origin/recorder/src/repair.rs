@@ -210,7 +210,7 @@ impl Repair {
     fn copies_of(&self, origins: usize) -> usize {
         match self.0.setup.bucket {
             Some(_) => 1,
-            None => fabric::pieces::copies_of(self.0.setup.settings.copies, origins),
+            None => fabric::segments::copies_of(self.0.setup.settings.copies, origins),
         }
     }
 

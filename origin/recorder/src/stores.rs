@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fabric::pieces;
+use fabric::segments;
 use fabric::v1::inventory_query::Before;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::{
-    Evacuated, Evacuation, InventoryQuery, PieceQuery, RecordingNamesQuery, StoreHealth,
+    Evacuated, Evacuation, InventoryQuery, RecordingNamesQuery, SegmentQuery, StoreHealth,
     StoreHealthQuery,
 };
 use futures_util::future::join_all;
@@ -18,7 +18,7 @@ use node::origins::{Client, Origin};
 use parking_lot::Mutex;
 use recording::repair::pass::{Extent, Inventory};
 use recording::repair::{Health, Member};
-use recording::{Folds, Outline, Piece, packed};
+use recording::{Folds, Outline, Segment, packed};
 use tonic::Status;
 
 use origin_raft::RaftHandle;
@@ -151,7 +151,7 @@ impl Peer {
         let unpack = |list: &[u8]| {
             packed::unpack(list).ok_or_else(|| Status::internal("the list is damaged"))
         };
-        let is_asked = |piece: &Piece| extent.walls().contains(&piece.wall_ms);
+        let is_asked = |segment: &Segment| extent.walls().contains(&segment.wall_ms);
         within(LIST_TIMEOUT, async {
             let mut lists = self.client().inventory(query).await?.into_inner();
             let (mut offered, mut damaged) = (Outline::default(), Vec::new());
@@ -162,10 +162,10 @@ impl Peer {
                 }
             }
             // An origin of 0.4.0 lists all days.
-            offered.pieces.retain(is_asked);
+            offered.segments.retain(is_asked);
             damaged.retain(is_asked);
             let inventory = Inventory {
-                offered: offered.pieces,
+                offered: offered.segments,
                 damaged,
             };
             Ok((inventory, offered.folds))
@@ -193,19 +193,19 @@ impl Peer {
     }
 
     /// Its copy of a segment.
-    pub(super) async fn read(&self, key: &StreamKey, piece: &Piece) -> Result<Bytes, Status> {
-        let read = super::elsewhere::load(self.client(), key, piece);
+    pub(super) async fn read(&self, key: &StreamKey, segment: &Segment) -> Result<Bytes, Status> {
+        let read = super::elsewhere::load(self.client(), key, segment);
         within(COPY_TIMEOUT, read).await.map(Bytes::from)
     }
 
     /// Has it keep a copy.
     pub(super) async fn store(
         &self,
-        (key, piece): (&StreamKey, &Piece),
+        (key, segment): (&StreamKey, &Segment),
         data: &[Bytes],
-        details: PieceQuery,
+        details: SegmentQuery,
     ) -> Result<(), Status> {
-        let messages = pieces::store(key, piece.to_string(), data, details);
+        let messages = segments::store(key, segment.to_string(), data, details);
         let messages = futures_util::stream::iter(messages);
         let stored = async { self.client().store(messages).await };
         within(COPY_TIMEOUT, stored).await.map(drop)

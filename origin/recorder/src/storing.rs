@@ -1,4 +1,4 @@
-//! Writes pieces to the disk, in a thread of its own: a slow disk holds up nothing but recordings.
+//! Writes segments to the disk, in a thread of its own: a slow disk holds up nothing but recordings.
 //!
 //! If a machine loses power, its copies of the last half minute may be missing until other origins have restored them.
 
@@ -25,8 +25,8 @@ pub(crate) const TIDY_AFTER: Duration = Duration::from_secs(60);
 
 /// What the thread does, in order.
 pub(super) enum Work {
-    /// Writes a piece.
-    Piece(StreamKey, Finished, Ending, SegmentTrace),
+    /// Writes a segment.
+    Segment(StreamKey, Finished, Ending, SegmentTrace),
     /// Reports that a publish has ended at this position, after its last segment.
     End(StreamKey, Position),
     /// Writes the segments of a tail, and answers its edge.
@@ -68,15 +68,15 @@ impl Backlog {
 
 /// What the thread tells others.
 pub(super) trait Told: Send {
-    /// A piece is stored, or cannot be.
+    /// A segment is stored, or cannot be.
     fn handled(&self, key: &StreamKey);
-    /// A piece is stored.
+    /// A segment is stored.
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace);
     /// Everything of a publish is stored.
     fn ended(&self, key: &StreamKey, epoch: Epoch);
     /// The tail that an edge has asked about is on the disk, or is not.
     fn answer(&self, by: OnLink, is_stored: bool);
-    /// Pieces of this stream can be written, or cannot for the reason in `failure`.
+    /// Segments of this stream can be written, or cannot for the reason in `failure`.
     fn state(&self, key: &StreamKey, state: State, failure: Option<String>);
 }
 
@@ -115,12 +115,12 @@ impl Storing {
 
     pub(super) fn push(&self, work: Work) {
         let bytes = match &work {
-            Work::Piece(_, finished, ..) => finished.piece.bytes,
+            Work::Segment(_, finished, ..) => finished.segment.bytes,
             Work::Tail(tail) => tail
                 .segments
                 .iter()
                 .flatten()
-                .map(|it| it.piece.bytes)
+                .map(|it| it.segment.bytes)
                 .sum(),
             Work::End(..) => 0,
         };
@@ -135,7 +135,7 @@ struct Writer<T> {
     keep_free: u64,
     told: T,
     backlog: Arc<Backlog>,
-    /// The last piece could not be written.
+    /// The last segment could not be written.
     is_failing: bool,
     ends: Ends,
 }
@@ -145,7 +145,7 @@ impl<T: Told> Writer<T> {
         let mut tidy_at = Some(Instant::now() + TIDY_AFTER);
         loop {
             match works.recv_timeout(TIDY_AFTER) {
-                Ok(Work::Piece(key, finished, ending, trace)) => {
+                Ok(Work::Segment(key, finished, ending, trace)) => {
                     self.write(key, finished, ending, trace);
                 }
                 Ok(Work::End(key, end)) => self.end(&key, end),
@@ -174,7 +174,7 @@ impl<T: Told> Writer<T> {
         let (mut segments, mut is_stored) = (segments.into_iter().peekable(), true);
         while let Some(finished) = segments.next() {
             let ending = segments.peek().map_or(Ending::Early, |_| Ending::Boundary);
-            let trace = Trace::default().segment(&finished.piece);
+            let trace = Trace::default().segment(&finished.segment);
             is_stored &= self.write(of.key.clone(), finished, ending, trace);
         }
         if is_stored {
@@ -191,19 +191,19 @@ impl<T: Told> Writer<T> {
         ending: Ending,
         mut trace: SegmentTrace,
     ) -> bool {
-        let queued = finished.piece.bytes;
+        let queued = finished.segment.bytes;
         let finished = finished.sealed(Provenance::new(self.folder.log(), &key));
         let vouched = finished.data.first().and_then(|head| Seal::read(head));
         let vouched = vouched.map(|Seal { checksum, .. }| Vouched {
             checksum,
             stored_ms: None,
         });
-        let piece = finished.piece;
+        let segment = finished.segment;
         let written = match self
             .folder
-            .make_room(self.keep_free.saturating_add(piece.bytes))
+            .make_room(self.keep_free.saturating_add(segment.bytes))
         {
-            true => self.folder.put(&key, &piece, &finished.data, vouched),
+            true => self.folder.put(&key, &segment, &finished.data, vouched),
             false => Err(io::ErrorKind::StorageFull.into()),
         };
         let has_caught_up = self.backlog.handled(queued);
@@ -217,7 +217,7 @@ impl<T: Told> Writer<T> {
                 if !self.backlog.has_lost.load(Ordering::Relaxed) {
                     self.told.state(&key, State::Recording, None);
                 }
-                trace.stored(&piece);
+                trace.stored(&segment);
                 self.told.stored(&key, finished, ending, trace);
                 true
             }
@@ -231,7 +231,7 @@ impl<T: Told> Writer<T> {
                 trace.recording().fail(kind, why);
                 if !std::mem::replace(&mut self.is_failing, true) {
                     let folder = self.folder.path().display();
-                    warn!(%folder, %error, stream = %key, "cannot record: the pieces of some streams are lost");
+                    warn!(%folder, %error, stream = %key, "cannot record: the segments of some streams are lost");
                 }
                 let (state, why) = match is_full {
                     true => (

@@ -48,7 +48,7 @@ impl Recorder {
             let from = self.broadcasts().recorded_from(key, epoch);
             let mut segments = segments(frames, (from, of.end), session.mode);
             for it in &mut segments {
-                it.piece = self.broadcasts().labelled(key, it.piece);
+                it.segment = self.broadcasts().labelled(key, it.segment);
             }
             segments
         });

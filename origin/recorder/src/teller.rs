@@ -35,19 +35,22 @@ impl Told for Teller {
     }
 
     fn stored(&self, key: &StreamKey, finished: Finished, ending: Ending, trace: SegmentTrace) {
-        self.hub.counters().recorded_bytes.add(finished.piece.bytes);
-        let piece = finished.piece;
-        let until = self.shared.outcomes.stored(key, &piece);
+        self.hub
+            .counters()
+            .recorded_bytes
+            .add(finished.segment.bytes);
+        let segment = finished.segment;
+        let until = self.shared.outcomes.stored(key, &segment);
         let command_ms = || self.shared.orders.newest(key).map(|it| it.at_ms);
         self.shared
             .gaps
             .lock()
-            .note_stored((key, piece), until, command_ms, Instant::now());
-        self.files.push(key, || News::Stored(key.clone(), piece));
+            .note_stored((key, segment), until, command_ms, Instant::now());
+        self.files.push(key, || News::Stored(key.clone(), segment));
         self.copying.push(key, finished, trace);
         if self
             .notes
-            .try_send((key.clone(), Note::Stored(piece, ending)))
+            .try_send((key.clone(), Note::Stored(segment, ending)))
             .is_err()
         {
             self.repair.check(key);

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use model::{Epoch, StreamKey};
 use node::telemetry::{Kind, Phase, SpanPlace};
-use recording::Piece;
+use recording::Segment;
 
 /// Segments of a publish that have spans: enough to see how long the disk and the copies take.
 const SEGMENTS_TRACED: u64 = 3;
@@ -58,9 +58,9 @@ impl Trace {
     }
 
     /// A segment is complete, and waits for the disk.
-    pub(super) fn segment(&self, piece: &Piece) -> SegmentTrace {
+    pub(super) fn segment(&self, segment: &Segment) -> SegmentTrace {
         let parent = self.0.as_ref().and_then(|inner| {
-            inner.bytes.fetch_add(piece.bytes, Ordering::Relaxed);
+            inner.bytes.fetch_add(segment.bytes, Ordering::Relaxed);
             let before = inner.segments.fetch_add(1, Ordering::Relaxed);
             inner.place.filter(|_| before < SEGMENTS_TRACED)
         });
@@ -89,9 +89,9 @@ impl SegmentTrace {
     }
 
     /// The segment is on the disk, which ends its span.
-    pub(super) fn stored(&mut self, piece: &Piece) {
-        self.phase.show("selvage.file", piece);
-        self.phase.count("selvage.bytes", piece.bytes);
+    pub(super) fn stored(&mut self, segment: &Segment) {
+        self.phase.show("selvage.file", segment);
+        self.phase.count("selvage.bytes", segment.bytes);
         self.phase.end_in_place();
     }
 

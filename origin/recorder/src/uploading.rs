@@ -10,7 +10,7 @@ use futures_util::future::join_all;
 use model::StreamKey;
 use node::problems::LastError;
 use parking_lot::Mutex;
-use recording::Piece;
+use recording::Segment;
 use recording::manifest::Manifest;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
@@ -117,14 +117,14 @@ impl Mover {
     /// Returns how many segments were moved.
     async fn round(&self) -> usize {
         let mut all = self.folder.in_thread(Folder::all).await.unwrap_or_default();
-        for (key, pieces) in &mut all {
+        for (key, segments) in &mut all {
             // The repair decides about the others.
             if let Ok(Some(row)) = catalog::read(&self.raft, key).await {
-                *pieces = row.catalog.kept(pieces.drain(..));
+                *segments = row.catalog.kept(segments.drain(..));
             }
         }
-        all.retain(|(_, pieces)| !pieces.is_empty());
-        let waiting: usize = all.iter().map(|(_, pieces)| pieces.len()).sum();
+        all.retain(|(_, segments)| !segments.is_empty());
+        let waiting: usize = all.iter().map(|(_, segments)| segments.len()).sum();
         self.repair.set_uploading(waiting);
         {
             let mut failed = self.failed.lock();
@@ -134,9 +134,9 @@ impl Mover {
             }
             all.retain(|(key, _)| failed.get(key).is_none_or(|at| at.elapsed() >= RETRY_AFTER));
         }
-        let streams = all.into_iter().map(|(key, pieces)| {
+        let streams = all.into_iter().map(|(key, segments)| {
             node::task::boxed(async move {
-                let (moved, result) = self.upload_stream(&key, pieces).await;
+                let (moved, result) = self.upload_stream(&key, segments).await;
                 self.note(&key, result);
                 moved
             })
@@ -167,18 +167,18 @@ impl Mover {
     async fn upload_stream(
         &self,
         key: &StreamKey,
-        mut pieces: Vec<Piece>,
+        mut segments: Vec<Segment>,
     ) -> (usize, io::Result<()>) {
-        let row = match self.prepare(key, &mut pieces).await {
+        let row = match self.prepare(key, &mut segments).await {
             Ok(row) => row,
             Err(error) => return (0, Err(error)),
         };
         let (mut moved, mut result) = (Vec::new(), Ok(()));
-        for some in pieces.chunks(UPLOADS) {
+        for some in segments.chunks(UPLOADS) {
             let before = moved.len();
-            for uploaded in join_all(some.iter().map(|piece| self.upload(key, *piece))).await {
+            for uploaded in join_all(some.iter().map(|segment| self.upload(key, *segment))).await {
                 match uploaded {
-                    Ok(piece) => moved.extend(piece),
+                    Ok(segment) => moved.extend(segment),
                     Err(error) => result = Err(error),
                 }
             }
@@ -193,26 +193,30 @@ impl Mover {
     }
 
     /// Chooses the segments of this round, and sees to it that others will find them.
-    async fn prepare(&self, key: &StreamKey, pieces: &mut Vec<Piece>) -> io::Result<Option<Row>> {
+    async fn prepare(
+        &self,
+        key: &StreamKey,
+        segments: &mut Vec<Segment>,
+    ) -> io::Result<Option<Row>> {
         let failed = |status: tonic::Status| io::Error::other(status.message().to_owned());
-        pieces.sort();
+        segments.sort();
         let Some(mut row) = catalog::read(&self.raft, key).await.map_err(failed)? else {
-            pieces.truncate(ROUND);
+            segments.truncate(ROUND);
             return Ok(None);
         };
-        if row.catalog.recording.summary().is_none() && !pieces.is_empty() {
+        if row.catalog.recording.summary().is_none() && !segments.is_empty() {
             // Nobody looks in the store for a recording that the catalog lacks.
-            row = catalog::adopt(&self.raft, key, pieces)
+            row = catalog::adopt(&self.raft, key, segments)
                 .await
                 .map_err(failed)?;
         }
-        pieces.truncate(ROUND);
-        self.claim(key, pieces).await?;
+        segments.truncate(ROUND);
+        self.claim(key, segments).await?;
         let recording = &row.catalog.recording;
         if let (true, Some(summary), Some(oldest)) = (
             may_be_indexed(recording),
             recording.summary(),
-            pieces.first().copied(),
+            segments.first().copied(),
         ) {
             let of = key.clone();
             let age = self
@@ -222,17 +226,17 @@ impl Mover {
                 .await
                 .is_ok_and(|age| age.as_millis() > (LATE_MS / 2).into());
             if has_waited || oldest.wall_ms + LATE_MS / 2 < summary.ended_ms {
-                self.bucket.write_index(key, pieces, false).await?;
+                self.bucket.write_index(key, segments, false).await?;
             }
         }
         Ok(Some(row))
     }
 
     /// Carries the claims of the folder over to the bucket. Leaves out the files that the repair has not claimed.
-    async fn claim(&self, key: &StreamKey, pieces: &mut Vec<Piece>) -> io::Result<()> {
+    async fn claim(&self, key: &StreamKey, segments: &mut Vec<Segment>) -> io::Result<()> {
         let log = self.repair.learn_log().await;
         let log = log.map_err(|status| io::Error::other(status.message().to_owned()))?;
-        let (of, mut all) = (key.clone(), pieces.clone());
+        let (of, mut all) = (key.clone(), segments.clone());
         let sorted = self.folder.in_thread(move |folder| {
             let mut unsealed = all.clone();
             unsealed.retain(|it| folder.sealed_by(&of, it) != Some(log));
@@ -245,20 +249,20 @@ impl Mover {
             Ok((all, unsealed))
         });
         let (ours, claimed) = sorted.await?;
-        if ours.len() < pieces.len() {
+        if ours.len() < segments.len() {
             self.repair.check(key);
         }
-        *pieces = ours;
+        *segments = ours;
         self.bucket.claim(key, log, &claimed).await
     }
 
     /// Returns the segment if it was moved.
-    async fn upload(&self, key: &StreamKey, piece: Piece) -> io::Result<Option<Piece>> {
+    async fn upload(&self, key: &StreamKey, segment: Segment) -> io::Result<Option<Segment>> {
         let _turn = self.uploads.acquire().await;
         let of = key.clone();
         let file = match self
             .folder
-            .in_thread(move |folder| folder.read(&of, &piece))
+            .in_thread(move |folder| folder.read(&of, &segment))
             .await
         {
             // It was deleted.
@@ -270,16 +274,16 @@ impl Mover {
             }
             read => Bytes::from(read?),
         };
-        self.bucket.put(key, piece, file).await?;
+        self.bucket.put(key, segment, file).await?;
         let of = key.clone();
         let removed = self
             .folder
-            .in_thread(move |folder| folder.remove(&of, &[piece]));
-        removed.await.map(|_| Some(piece))
+            .in_thread(move |folder| folder.remove(&of, &[segment]));
+        removed.await.map(|_| Some(segment))
     }
 
     /// The recording may have been deleted during the upload, after which the store was already purged.
-    fn follow_up(&self, key: &StreamKey, row: Row, moved: Vec<Piece>) {
+    fn follow_up(&self, key: &StreamKey, row: Row, moved: Vec<Segment>) {
         let (raft, repair) = (self.raft.clone(), self.repair.clone());
         let (bucket, key) = (self.bucket.clone(), key.clone());
         node::task::spawn(async move {
@@ -287,7 +291,7 @@ impl Mover {
             let recording = &row.catalog.recording;
             let is_same = |now: Row| now.catalog.recording.revision() == recording.revision();
             let hour = |time: u64| time / INDEX_EVERY_MS;
-            let ends_hour = |it: &Piece| hour(it.wall_ms) != hour(it.wall_ms + it.duration_ms);
+            let ends_hour = |it: &Segment| hour(it.wall_ms) != hour(it.wall_ms + it.duration_ms);
             if !now.await.ok().flatten().is_some_and(is_same) {
                 repair.check(&key);
             } else if may_be_indexed(recording) && moved.iter().any(ends_hour) {

@@ -7,25 +7,25 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
-use fabric::limits::{PIECE_DATA_BYTES, RECORDING_NAMES_MAX};
-use fabric::v1::piece_query::{Purpose, Step};
+use fabric::limits::{RECORDING_NAMES_MAX, SEGMENT_DATA_BYTES};
 use fabric::v1::recordings_server::{Recordings, RecordingsServer};
+use fabric::v1::segment_query::{Purpose, Step};
 use fabric::v1::{
-    Evacuated, Evacuation, InventoryQuery, PieceData, PieceQuery, PieceStored, RecordingDeleted,
-    RecordingDigests, RecordingList, RecordingNames, RecordingNamesQuery, RecordingOrders,
-    RecordingQuery, StoreHealth, StoreHealthQuery,
+    Evacuated, Evacuation, InventoryQuery, RecordingDeleted, RecordingDigests, RecordingList,
+    RecordingNames, RecordingNamesQuery, RecordingOrders, RecordingQuery, SegmentData,
+    SegmentQuery, SegmentStored, StoreHealth, StoreHealthQuery,
 };
 use fabric::{GRPC_MESSAGE_MAX, convert};
 use model::StreamKey;
 use recording::limits::FILE_BYTES_MAX;
 use recording::repair::pass::{Extent, Inventory};
-use recording::{Day, ImportStep, Outline, Piece, packed};
+use recording::{Day, ImportStep, Outline, Segment, packed};
 use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use hub::Hub;
-use origin_config::limits::{PIECES_READ, file_calls};
+use origin_config::limits::{SEGMENTS_READ, file_calls};
 use origin_raft::RaftHandle;
 use origin_recorder::{Recorder, from_wire};
 
@@ -35,7 +35,7 @@ pub struct Service {
     raft: RaftHandle,
     hub: Arc<Hub>,
     recorder: Recorder,
-    /// Bounds the memory of pieces that are read.
+    /// Bounds the memory of segments that are read.
     reads: Arc<Semaphore>,
     /// Bounds the threads that work on files.
     threads: Arc<Semaphore>,
@@ -49,7 +49,7 @@ impl Service {
             raft,
             hub,
             recorder,
-            reads: Arc::new(Semaphore::new(PIECES_READ)),
+            reads: Arc::new(Semaphore::new(SEGMENTS_READ)),
             threads: Arc::new(Semaphore::new(file_calls())),
         }
     }
@@ -62,29 +62,29 @@ impl Service {
     pub async fn keep(
         &self,
         key: StreamKey,
-        piece: Piece,
+        segment: Segment,
         file: Bytes,
-        details: PieceQuery,
+        details: SegmentQuery,
     ) -> Result<(), Status> {
         let (of, received) = (key.clone(), file.clone());
         let checksum = self
-            .with_files(move |it| it.verify(&of, &piece, &received))
+            .with_files(move |it| it.verify(&of, &segment, &received))
             .await?;
-        let is_import = details.purpose() == Purpose::Unspecified && piece.is_imported();
+        let is_import = details.purpose() == Purpose::Unspecified && segment.is_imported();
         let is_repair = details.purpose() == Purpose::Repair;
         let (repair, is_last, of) = (self.recorder.repair(), details.is_last, key.clone());
         if is_import {
             repair
-                .import(&key, &piece, import_step(details.step()))
+                .import(&key, &segment, import_step(details.step()))
                 .await?;
         }
-        self.with_files(move |it| it.keep_copy((&of, &piece), (file, checksum), &details))
+        self.with_files(move |it| it.keep_copy((&of, &segment), (file, checksum), &details))
             .await?;
         if is_repair {
-            repair.tidy_if_deleted(&key, piece).await;
+            repair.tidy_if_deleted(&key, segment).await;
         }
         match is_import && is_last {
-            true => repair.finish_import(&key, &piece).await,
+            true => repair.finish_import(&key, &segment).await,
             false => Ok(()),
         }
     }
@@ -122,7 +122,7 @@ fn status(error: &io::Error) -> Status {
         return Status::invalid_argument(format!("the segment is damaged: {error}"));
     }
     if kind == io::ErrorKind::NotFound {
-        return Status::not_found("there is no such piece here");
+        return Status::not_found("there is no such segment here");
     }
     if [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&kind) {
         return Status::resource_exhausted("there is no space");
@@ -143,13 +143,13 @@ fn key(query: Option<fabric::v1::StreamKey>) -> Result<StreamKey, Status> {
     key.map_err(|invalid| Status::invalid_argument(invalid.to_string()))
 }
 
-fn piece(query: PieceQuery) -> Result<(StreamKey, Piece), Status> {
-    let piece = query.piece.parse::<Piece>();
-    let piece = piece.map_err(|error| Status::invalid_argument(error.to_string()))?;
-    if piece.bytes > FILE_BYTES_MAX {
-        return Err(Status::invalid_argument("the piece is too large"));
+fn segment(query: SegmentQuery) -> Result<(StreamKey, Segment), Status> {
+    let segment = query.segment.parse::<Segment>();
+    let segment = segment.map_err(|error| Status::invalid_argument(error.to_string()))?;
+    if segment.bytes > FILE_BYTES_MAX {
+        return Err(Status::invalid_argument("the segment is too large"));
     }
-    Ok((key(query.key)?, piece))
+    Ok((key(query.key)?, segment))
 }
 
 fn answer<T: Send + 'static>(
@@ -162,7 +162,7 @@ fn answer<T: Send + 'static>(
 #[tonic::async_trait]
 impl Recordings for Service {
     type ListStream = Answer<RecordingList>;
-    type ReadStream = Answer<PieceData>;
+    type ReadStream = Answer<SegmentData>;
     type NamesStream = Answer<RecordingNames>;
     type InventoryStream = Answer<RecordingList>;
     type DigestsStream = Answer<RecordingDigests>;
@@ -198,7 +198,7 @@ impl Recordings for Service {
             mut damaged,
         } = Inventory::of(&held);
         let offered = Outline {
-            pieces: offered,
+            segments: offered,
             folds,
         };
         let mut lists = listing::in_messages(&RecordingList::default(), &offered, true);
@@ -231,63 +231,66 @@ impl Recordings for Service {
 
     async fn read(
         &self,
-        request: Request<PieceQuery>,
+        request: Request<SegmentQuery>,
     ) -> Result<Response<Self::ReadStream>, Status> {
         let query = request.into_inner();
-        let (key, piece) = piece(query)?;
+        let (key, segment) = segment(query)?;
         let place = self.reads.clone().acquire_owned().await;
-        let film = match self.recorder.films() {
-            Some(films) => films.read(&key, piece).await,
+        let vod = match self.recorder.vod_files() {
+            Some(vod_files) => vod_files.read(&key, segment).await,
             None => None,
         };
         let of = key.clone();
-        let newest = self.recorder.read_newest(&key, &piece).map(Ok);
+        let newest = self.recorder.read_newest(&key, &segment).map(Ok);
         let here = async {
-            match film.or(newest) {
-                Some(film) => film.map_err(|error| status(&error)),
-                None => self.with_files(move |it| it.read_file(&of, &piece)).await,
+            match vod.or(newest) {
+                Some(vod) => vod.map_err(|error| status(&error)),
+                None => self.with_files(move |it| it.read_file(&of, &segment)).await,
             }
         };
         let mut file = match (here.await, self.recorder.bucket()) {
             (Err(status), Some(bucket)) if status.code() == Code::NotFound => {
-                let file = bucket.read(&key, &piece).await.map_err(refusal)?;
-                self.with_files(move |it| it.check_object(&key, &piece, file))
+                let file = bucket.read(&key, &segment).await.map_err(refusal)?;
+                self.with_files(move |it| it.check_object(&key, &segment, file))
                     .await?
             }
             (here, _) => here?,
         };
         Ok(answer(std::iter::from_fn(move || {
             let _ = &place;
-            let data = file.split_to(file.len().min(PIECE_DATA_BYTES));
-            (!data.is_empty()).then_some(PieceData { piece: None, data })
+            let data = file.split_to(file.len().min(SEGMENT_DATA_BYTES));
+            (!data.is_empty()).then_some(SegmentData {
+                segment: None,
+                data,
+            })
         })))
     }
 
     async fn store(
         &self,
-        request: Request<Streaming<PieceData>>,
-    ) -> Result<Response<PieceStored>, Status> {
+        request: Request<Streaming<SegmentData>>,
+    ) -> Result<Response<SegmentStored>, Status> {
         let mut messages = request.into_inner();
-        let first = messages.message().await?.and_then(|first| first.piece);
+        let first = messages.message().await?.and_then(|first| first.segment);
         let first = first.unwrap_or_default();
-        let (key, piece) = piece(first.clone())?;
+        let (key, segment) = segment(first.clone())?;
         let _place = self.reads.clone().acquire_owned().await;
         let mut file = BytesMut::new();
-        while let Some(PieceData { data, .. }) = messages.message().await? {
-            if (file.len() + data.len()) as u64 > piece.bytes {
+        while let Some(SegmentData { data, .. }) = messages.message().await? {
+            if (file.len() + data.len()) as u64 > segment.bytes {
                 return Err(Status::invalid_argument(
-                    "the piece is longer than its name says",
+                    "the segment is longer than its name says",
                 ));
             }
             file.extend_from_slice(&data);
         }
-        if file.len() as u64 != piece.bytes {
+        if file.len() as u64 != segment.bytes {
             return Err(Status::invalid_argument(
-                "the piece is shorter than its name says",
+                "the segment is shorter than its name says",
             ));
         }
-        self.keep(key, piece, file.freeze(), first).await?;
-        Ok(Response::new(PieceStored {}))
+        self.keep(key, segment, file.freeze(), first).await?;
+        Ok(Response::new(SegmentStored {}))
     }
 
     async fn names(
@@ -308,8 +311,8 @@ impl Recordings for Service {
         request: Request<RecordingQuery>,
     ) -> Result<Response<RecordingDeleted>, Status> {
         let key = key(request.into_inner().key)?;
-        let pieces = self.recorder.repair().delete(&key).await?;
-        Ok(Response::new(RecordingDeleted { pieces }))
+        let segments = self.recorder.repair().delete(&key).await?;
+        Ok(Response::new(RecordingDeleted { segments }))
     }
 
     async fn order(

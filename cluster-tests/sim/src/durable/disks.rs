@@ -16,7 +16,7 @@ use std::time::Duration;
 use model::{Epoch, LogIndex, StreamKey, VhostName};
 use recording::manifest::Condition;
 use recording::repair::pass::Row;
-use recording::{Catalog, LogStart, Piece, Recording, Timeline, retention};
+use recording::{Catalog, LogStart, Recording, Segment, Timeline, retention};
 
 use super::Durable;
 use super::log::ORIGINS;
@@ -40,7 +40,7 @@ struct World<'a> {
     catalog: Catalog,
     /// Grows with each change of the row.
     version: LogIndex,
-    truth: BTreeMap<Piece, Truth>,
+    truth: BTreeMap<Segment, Truth>,
     counts: &'a mut Durable,
     trace: bool,
 }
@@ -114,9 +114,9 @@ impl World<'_> {
         self.judge()
     }
 
-    fn played(&self) -> Vec<Piece> {
-        let timeline = Timeline::of(&self.catalog, self.origins.pieces());
-        timeline.entries().iter().map(|it| it.piece).collect()
+    fn played(&self) -> Vec<Segment> {
+        let timeline = Timeline::of(&self.catalog, self.origins.segments());
+        timeline.entries().iter().map(|it| it.segment).collect()
     }
 
     fn expired_before(&self) -> u64 {
@@ -125,25 +125,25 @@ impl World<'_> {
         retention::expired_before(retention::trusted_now(&clocks), self.origins.max_age_ms)
     }
 
-    fn is_good(&self, origin: usize, piece: &Piece) -> bool {
-        let file = self.origins.disks[origin].files.get(piece);
-        file.is_some_and(|it| it.content == self.truth[piece].content)
+    fn is_good(&self, origin: usize, segment: &Segment) -> bool {
+        let file = self.origins.disks[origin].files.get(segment);
+        file.is_some_and(|it| it.content == self.truth[segment].content)
     }
 
     /// Rule 2: a viewer asks the origins for a segment, one after the other.
-    fn serve(&mut self, piece: &Piece) -> Result<(), String> {
+    fn serve(&mut self, segment: &Segment) -> Result<(), String> {
         let running: Vec<usize> = (0..ORIGINS)
             .filter(|it| !self.origins.disks[*it].is_down)
             .collect();
-        let has_good_copy = running.iter().any(|it| self.is_good(*it, piece));
+        let has_good_copy = running.iter().any(|it| self.is_good(*it, segment));
         let served = running
             .iter()
-            .find_map(|it| self.origins.disks[*it].read(piece));
+            .find_map(|it| self.origins.disks[*it].read(segment));
         match served {
-            Some((content, _)) if content != self.truth[piece].content => {
-                Err(format!("a damaged copy of {piece} is served"))
+            Some((content, _)) if content != self.truth[segment].content => {
+                Err(format!("a damaged copy of {segment} is served"))
             }
-            None if has_good_copy => Err(format!("the good copy of {piece} is not served")),
+            None if has_good_copy => Err(format!("the good copy of {segment} is not served")),
             Some(_) | None => Ok(()),
         }
     }
@@ -160,27 +160,27 @@ impl World<'_> {
             .disks
             .each_ref()
             .map(|disk| disk.survey(self.origins.now_ms));
-        for piece in self.played() {
+        for segment in self.played() {
             let copies = held
                 .each_ref()
-                .map(|all| all.iter().find(|it| it.piece == piece));
+                .map(|all| all.iter().find(|it| it.segment == segment));
             let dates = || copies.iter().flatten().map(|it| it.dated_ms());
             let oldest_ms = dates().min().unwrap_or_default();
-            if self.truth[&piece].log == NEIGHBOUR || oldest_ms < self.expired_before() {
+            if self.truth[&segment].log == NEIGHBOUR || oldest_ms < self.expired_before() {
                 continue;
             }
             let is_verified = |origin: &usize| {
                 let is_marked =
                     copies[*origin].is_some_and(|it| it.condition == Condition::Verified);
                 is_marked
-                    && (self.is_good(*origin, &piece)
-                        || self.origins.disks[*origin].files[&piece].has_rotted)
+                    && (self.is_good(*origin, &segment)
+                        || self.origins.disks[*origin].files[&segment].has_rotted)
             };
             let verified = (0..ORIGINS).filter(is_verified).count();
             let has_room = |it: &usize| is_verified(it) || evicted_ms[*it] <= oldest_ms;
             if verified < COPIES.min((0..ORIGINS).filter(has_room).count()) {
                 return Err(format!(
-                    "the cluster is ready with {verified} verified copies of {piece}"
+                    "the cluster is ready with {verified} verified copies of {segment}"
                 ));
             }
         }
@@ -190,18 +190,18 @@ impl World<'_> {
     /// Rule 4.
     fn judge(&mut self) -> Result<(), String> {
         let played = self.played();
-        for (piece, truth) in self.truth.iter().filter(|it| it.1.log == THIS) {
-            let good = (0..ORIGINS).filter(|it| self.is_good(*it, piece)).count();
+        for (segment, truth) in self.truth.iter().filter(|it| it.1.log == THIS) {
+            let good = (0..ORIGINS).filter(|it| self.is_good(*it, segment)).count();
             let is_expired = truth.arrived_ms < self.expired_before();
             if truth.is_ended || good == 0 || is_expired {
                 continue;
             }
             self.counts.recorded += 1;
-            if !played.contains(piece) {
-                return Err(format!("{piece} is not played"));
+            if !played.contains(segment) {
+                return Err(format!("{segment} is not played"));
             }
             if good < COPIES {
-                return Err(format!("{piece} has only one good copy"));
+                return Err(format!("{segment} has only one good copy"));
             }
         }
         Ok(())
@@ -250,10 +250,10 @@ impl Cluster for World<'_> {
         if version != self.version {
             return Some(false);
         }
-        let before = self.catalog.replacing(self.origins.pieces());
+        let before = self.catalog.replacing(self.origins.segments());
         (self.catalog.recording, self.version.0) = (row.unwrap_or_default(), version.0 + 1);
         // A publish of this log that no origin had noted replaces the recording only now.
-        let after = self.catalog.replacing(self.origins.pieces());
+        let after = self.catalog.replacing(self.origins.segments());
         if before
             .iter()
             .any(|it| self.truth[it].log == THIS && !after.contains(it))
@@ -264,24 +264,24 @@ impl Cluster for World<'_> {
     }
 
     /// Rule 1.
-    fn check_removal(&self, origin: usize, piece: &Piece, cause: Cause) -> Result<(), String> {
-        let truth = &self.truth[piece];
+    fn check_removal(&self, origin: usize, segment: &Segment, cause: Cause) -> Result<(), String> {
+        let truth = &self.truth[segment];
         let (age_ms, max_age_ms) = (
             self.origins.now_ms - truth.arrived_ms,
             self.origins.max_age_ms,
         );
         // A copy of a neighbour's segment in another folder is ours.
         let is_copy =
-            truth.log == NEIGHBOUR && (origin != 0 || self.origins.disks[0].manifest.has(piece));
+            truth.log == NEIGHBOUR && (origin != 0 || self.origins.disks[0].manifest.has(segment));
         match cause {
             Cause::Verdict if !truth.is_ended && !is_copy => Err(format!(
-                "{piece} is removed, although no entry of this log has ended it"
+                "{segment} is removed, although no entry of this log has ended it"
             )),
             Cause::Age if max_age_ms == 0 || age_ms < max_age_ms => {
-                Err(format!("{piece} expires at an age of {age_ms} ms"))
+                Err(format!("{segment} expires at an age of {age_ms} ms"))
             }
             Cause::Space { is_over: false } => {
-                Err(format!("{piece} is evicted from a disk with room"))
+                Err(format!("{segment} is evicted from a disk with room"))
             }
             Cause::Verdict | Cause::Age | Cause::Space { .. } => Ok(()),
         }

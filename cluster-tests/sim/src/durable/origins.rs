@@ -10,7 +10,7 @@ use model::{LogIndex, StreamKey};
 use recording::repair::pass::{Row, Tally};
 use recording::repair::schedule::{Settings, Ticket};
 use recording::repair::{Fault, Pass, Schedule, unsettled};
-use recording::{Piece, Recording};
+use recording::{Recording, Segment};
 
 pub(super) use self::disk::Disk;
 pub(super) use self::lanes::Driver;
@@ -87,7 +87,7 @@ pub(super) trait Cluster {
     fn write(&mut self, origin: usize, version: LogIndex, row: Option<Recording>) -> Option<bool>;
 
     /// Judges the removal of a file.
-    fn check_removal(&self, origin: usize, piece: &Piece, cause: Cause) -> Result<(), String>;
+    fn check_removal(&self, origin: usize, segment: &Segment, cause: Cause) -> Result<(), String>;
 }
 
 impl Origins {
@@ -116,7 +116,7 @@ impl Origins {
     }
 
     /// The segments on all disks.
-    pub(super) fn pieces(&self) -> impl Iterator<Item = Piece> {
+    pub(super) fn segments(&self) -> impl Iterator<Item = Segment> {
         self.disks.iter().flat_map(|it| it.files.keys().copied())
     }
 

@@ -11,7 +11,7 @@ use ledger::tables::{self, Write};
 use ledger::{Command, Ledger};
 use model::{Epoch, LogIndex, Position, RecordMode, StreamKey, VhostName};
 use recording::repair::pass::Row;
-use recording::{Catalog, Piece, Recording, Timeline};
+use recording::{Catalog, Recording, Segment, Timeline};
 
 use self::publish::Publish;
 use super::Durable;
@@ -30,7 +30,7 @@ struct World<'a> {
     log: Log,
     origins: Origins,
     /// The video frames of each segment.
-    frames: BTreeMap<Piece, Vec<Position>>,
+    frames: BTreeMap<Segment, Vec<Position>>,
     publish: Option<Publish>,
     /// The video frames that the recording must have, in order.
     expected: Vec<Position>,
@@ -171,10 +171,10 @@ impl World<'_> {
 
     /// The video frames that a player gets who reaches all origins.
     fn played(&self) -> Result<Vec<Position>, String> {
-        let timeline = Timeline::of(&self.catalog(&self.log.head).0, self.origins.pieces());
+        let timeline = Timeline::of(&self.catalog(&self.log.head).0, self.origins.segments());
         let mut played = Vec::new();
         for entry in timeline.entries() {
-            let frames = &self.frames[&entry.piece];
+            let frames = &self.frames[&entry.segment];
             played.extend(frames.iter().filter(|frame| frame.seq >= entry.from));
         }
         match played.iter().find(|frame| self.deleted.contains(frame)) {
@@ -200,16 +200,21 @@ impl World<'_> {
             ));
         }
         let catalog = self.catalog(&self.log.head).0;
-        let all: Vec<Piece> = self.origins.pieces().collect();
-        if let Some(piece) = catalog.garbage(all.clone()).first() {
+        let all: Vec<Segment> = self.origins.segments().collect();
+        if let Some(segment) = catalog.garbage(all.clone()).first() {
             return Err(format!(
-                "{piece} is deleted or replaced, but stays on a disk"
+                "{segment} is deleted or replaced, but stays on a disk"
             ));
         }
         let timeline = Timeline::of(&catalog, all.clone());
         for entry in timeline.entries() {
-            if all.iter().filter(|piece| **piece == entry.piece).count() < COPIES {
-                return Err(format!("{} has too few copies", entry.piece));
+            if all
+                .iter()
+                .filter(|segment| **segment == entry.segment)
+                .count()
+                < COPIES
+            {
+                return Err(format!("{} has too few copies", entry.segment));
             }
         }
         let listed = catalog.recording.summary().map_or(0, |it| it.bytes);
@@ -277,11 +282,11 @@ impl Cluster for World<'_> {
         self.log.barrier(origin).then_some(is_current)
     }
 
-    fn check_removal(&self, origin: usize, piece: &Piece, _: Cause) -> Result<(), String> {
+    fn check_removal(&self, origin: usize, segment: &Segment, _: Cause) -> Result<(), String> {
         let own = self.origins.disks[origin].files.keys().copied();
-        match self.catalog(&self.log.head).0.kept(own).contains(piece) {
+        match self.catalog(&self.log.head).0.kept(own).contains(segment) {
             true => Err(format!(
-                "{piece} is removed, although the Raft log's row plays it"
+                "{segment} is removed, although the Raft log's row plays it"
             )),
             false => Ok(()),
         }

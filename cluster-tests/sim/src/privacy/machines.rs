@@ -15,7 +15,7 @@ use recording::broadcast::{Bound, Broadcast, Edit, Ending, Observation, Presence
 use recording::manifest::{Condition, Held};
 use recording::retention;
 use recording::sessions::{Grouping, Session};
-use recording::{Catalog, Content, Piece, Timeline};
+use recording::{Catalog, Content, Segment, Timeline};
 use settings::Draft;
 use settings::broadcast::{self, Setup};
 use settings::channel::{Changes, ChannelName};
@@ -41,7 +41,7 @@ pub(super) struct Machines {
     setup: Setup,
     now_ms: u64,
     /// The segments, each with the number of its publish.
-    stored: BTreeMap<Piece, u32>,
+    stored: BTreeMap<Segment, u32>,
     live: Option<Live>,
     /// What the Raft log does not have yet.
     pending: Vec<Observation>,
@@ -218,7 +218,7 @@ impl Machines {
             return;
         };
         let next = live.seen.next;
-        let piece = Piece {
+        let segment = Segment {
             wall_ms: live.seen.since_ms + first * FRAME_MS,
             epoch: live.seen.epoch,
             first,
@@ -232,12 +232,12 @@ impl Machines {
         let (tables, seen) = (self.ledger.tables(), self.observations());
         let label = broadcast::label(
             tables,
-            (&self.stream, &piece),
+            (&self.stream, &segment),
             &seen,
             self.setup,
             self.now_ms,
         );
-        let name = piece.labelled(label.unwrap()).to_string();
+        let name = segment.labelled(label.unwrap()).to_string();
         self.stored.insert(name.parse().unwrap(), live.publish);
         self.live.as_mut().unwrap().first = Some(next);
     }
@@ -265,13 +265,13 @@ impl Machines {
     fn expire(&mut self) {
         let decisions = self.grouping().decisions;
         let before_ms = retention::expired_before(Some(self.now_ms), 1_800_000);
-        self.stored.retain(|piece, _| {
+        self.stored.retain(|segment, _| {
             let held = Held {
-                piece: *piece,
+                segment: *segment,
                 condition: Condition::Verified,
-                stored_ms: piece.wall_ms,
+                stored_ms: segment.wall_ms,
             };
-            decisions.is_orphan(piece) || !retention::is_due(&held, before_ms)
+            decisions.is_orphan(segment) || !retention::is_due(&held, before_ms)
         });
     }
 
@@ -336,19 +336,19 @@ impl Machines {
     fn played(&self, timeline: &Timeline) -> Vec<Frame> {
         let of = |entry: &recording::Entry| {
             let (publish, until) = (
-                self.stored[&entry.piece],
+                self.stored[&entry.segment],
                 entry.until.map_or(u64::MAX, |it| it.0 / FRAME_MS),
             );
-            (entry.from..entry.piece.next.min(until)).map(move |it| (publish, it as u32))
+            (entry.from..entry.segment.next.min(until)).map(move |it| (publish, it as u32))
         };
         timeline.entries().iter().flat_map(of).collect()
     }
 }
 
-fn content(piece: &Piece) -> Content {
+fn content(segment: &Segment) -> Content {
     let frame = |seq: u64| Sequenced {
         at: Position {
-            epoch: piece.epoch,
+            epoch: segment.epoch,
             seq,
         },
         frame: model::Frame {
@@ -366,7 +366,7 @@ fn content(piece: &Piece) -> Content {
     };
     Content {
         in_force: Vec::new(),
-        frames: (piece.first..piece.next).map(frame).collect(),
+        frames: (segment.first..segment.next).map(frame).collect(),
         bytes: 1,
     }
 }
@@ -424,7 +424,7 @@ impl Stage for Machines {
             Act::Trim(name, from_ms, to_ms) => {
                 let timeline = self.timeline_of(name);
                 let mut later = timeline.entries()[timeline.find(from_ms)..].iter();
-                let start = later.find_map(|it| Bound::start(it, &content(&it.piece), from_ms));
+                let start = later.find_map(|it| Bound::start(it, &content(&it.segment), from_ms));
                 let trim = Some(Trim {
                     start,
                     end: Bound::end(&timeline, to_ms),
@@ -516,9 +516,9 @@ impl Stage for Machines {
         let (offered, _) = grouping.for_audience(&Arc::new(self.timeline(&grouping)), audience);
         let mut reachable =
             BTreeSet::from_iter(self.has_recorded_rendition.then_some((RENDITION, 0)));
-        for (piece, publish) in &self.stored {
-            if let Some(part) = grouping.decisions.part_for(piece, audience) {
-                let whole = content(piece);
+        for (segment, publish) in &self.stored {
+            if let Some(part) = grouping.decisions.part_for(segment, audience) {
+                let whole = content(segment);
                 let frames = part.of_content(&whole).unwrap_or(whole).frames;
                 reachable.extend(frames.iter().map(|it| (*publish, it.at.seq as u32)));
             }

@@ -120,8 +120,8 @@ fn a_file_that_vanishes_between_two_backups_is_missed_until_its_loss_is_accepted
     // The names of a fast publisher's segments can have the same date, so their order says nothing.
     let is_in_the_middle = |file: &PathBuf| {
         let name = file.file_name().unwrap().to_str().unwrap();
-        let piece = name.parse::<recording::Piece>();
-        piece.is_ok_and(|it| (it.time.0..it.time.0 + it.duration_ms).contains(&15_000))
+        let segment = name.parse::<recording::Segment>();
+        segment.is_ok_and(|it| (it.time.0..it.time.0 + it.duration_ms).contains(&15_000))
     };
     fs::remove_file(files(&folder).into_iter().find(is_in_the_middle).unwrap()).unwrap();
     let export = |words: &str| format!("record export live/a {words} --admin {}", server.api.addr);

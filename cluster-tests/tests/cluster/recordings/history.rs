@@ -9,7 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use bytes::BytesMut;
 use flv::file::{Reader, Tag};
 use model::{Epoch, RecordMode};
-use recording::{Importer, Piece};
+use recording::{Importer, Segment};
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, RATE, flv, frames_in, record};
@@ -57,14 +57,14 @@ fn write_publish(folder: &Path, epoch: u64, began_ms: u64, tags: impl Iterator<I
     let mut all = Vec::from_iter(timed.flat_map(|it| importer.push(it)));
     all.extend(importer.end());
     for finished in all {
-        let piece = Piece {
+        let segment = Segment {
             epoch: Epoch(epoch),
             mode: RecordMode::Append,
-            ..finished.piece
+            ..finished.segment
         };
-        let path = folder.join(piece.to_string());
+        let path = folder.join(segment.to_string());
         fs::write(&path, finished.data.concat()).unwrap();
-        let stored = UNIX_EPOCH + Duration::from_millis(piece.wall_ms);
+        let stored = UNIX_EPOCH + Duration::from_millis(segment.wall_ms);
         fs::File::open(path).unwrap().set_modified(stored).unwrap();
     }
 }

@@ -332,17 +332,18 @@ fn recorded(
     // The next origin makes the same recording segments, once it has met a boundary of the first.
     let late = record(before, frames);
     if let Some(other) = late.iter().skip(2).find(|it| !all.contains(it)) {
-        return Err(format!("only the second origin has {}", other.piece));
+        return Err(format!("only the second origin has {}", other.segment));
     }
     let mut found = BTreeMap::new();
-    for (entry, made) in Timeline::new(all.iter().map(|it| it.piece))
+    for (entry, made) in Timeline::new(all.iter().map(|it| it.segment))
         .entries()
         .iter()
         .zip(&all)
     {
-        let content = Content::read(&entry.piece, BytesMut::from(&made.data.concat()[..])).unwrap();
+        let content =
+            Content::read(&entry.segment, BytesMut::from(&made.data.concat()[..])).unwrap();
         let whole = content
-            .segment(&entry.piece, entry.from)
+            .segment(&entry.segment, entry.from)
             .ok_or("a segment has no tracks")?;
         let shift_ms = entry.position_ms.cast_signed() - entry.time.0.cast_signed();
         samples(&whole.media.concat(), shift_ms, &mut found);

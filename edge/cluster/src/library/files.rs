@@ -141,7 +141,7 @@ impl Library {
         let before = self.0.files.growing.get(&(key.clone(), format));
         before.filter(|_| found.is_growing).is_some_and(|before| {
             let now = found.timeline.entries();
-            let has = |entry: &Entry| now.iter().any(|it| it.piece == entry.piece);
+            let has = |entry: &Entry| now.iter().any(|it| it.segment == entry.segment);
             before.entries().next() != now.first() && before.entries().next_back().is_some_and(has)
         })
     }
@@ -160,7 +160,7 @@ impl Library {
         } else {
             prices::INDEXED_HOUR
         };
-        let ms: u64 = entries.iter().map(|it| it.piece.duration_ms).sum();
+        let ms: u64 = entries.iter().map(|it| it.segment.duration_ms).sum();
         let _permit = account
             .take(ms.saturating_mul(hour) / 3_600_000, Need::Running)
             .map_err(Missing::Memory)?;
@@ -268,7 +268,7 @@ impl Reader<'_> {
     async fn read(&mut self, entry: &Entry) -> Result<Option<Loaded>, Missing> {
         match self
             .library
-            .load_part(self.key, &entry.piece, self.account)
+            .load_part(self.key, &entry.segment, self.account)
             .await
         {
             Ok(content) => Ok(Some(content)),

@@ -9,19 +9,19 @@ use node::budget::{Account, Budget, Need, Permit};
 use node::origins::gather;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use recording::{Piece, Timeline};
+use recording::{Segment, Timeline};
 
 use super::listing::list;
-use super::{Bytes, Entry, Library, Missing, PIECE_TIMEOUT, cache};
+use super::{Bytes, Entry, Library, Missing, SEGMENT_TIMEOUT, cache};
 use edge_config::limits::FOLDS_CACHE;
 use edge_config::prices;
 
 /// The segments of the folds that were unfolded last. The name of a fold determines them.
-pub(super) struct Unfolding(Cache<(StreamKey, Piece), Arc<[Piece]>, Bytes>);
+pub(super) struct Unfolding(Cache<(StreamKey, Segment), Arc<[Segment]>, Bytes>);
 
-impl Weighter<(StreamKey, Piece), Arc<[Piece]>> for Bytes {
-    fn weight(&self, _: &(StreamKey, Piece), pieces: &Arc<[Piece]>) -> u64 {
-        size_of_val(&**pieces).max(1) as u64
+impl Weighter<(StreamKey, Segment), Arc<[Segment]>> for Bytes {
+    fn weight(&self, _: &(StreamKey, Segment), segments: &Arc<[Segment]>) -> u64 {
+        size_of_val(&**segments).max(1) as u64
     }
 }
 
@@ -70,18 +70,18 @@ impl Library {
     pub async fn entries_of(&self, key: &StreamKey, fold: &Entry) -> Result<Vec<Entry>, Missing> {
         let (library, key, fold) = (self.clone(), key.clone(), *fold);
         let unfolded = self.ask(async move {
-            let (known, place) = (&library.0.unfolding.0, (key, fold.piece));
+            let (known, place) = (&library.0.unfolding.0, (key, fold.segment));
             let guard = match known.get_value_or_guard_async(&place).await {
-                Ok(pieces) => match fold.unfold(&pieces, false) {
+                Ok(segments) => match fold.unfold(&segments, false) {
                     Some(entries) => return Some(entries),
                     None => None,
                 },
                 Err(guard) => Some(guard),
             };
-            let (pieces, entries) = library.list_fold(&place.0, &fold).await?;
+            let (segments, entries) = library.list_fold(&place.0, &fold).await?;
             match guard {
-                Some(guard) => drop(guard.insert(pieces)),
-                None => known.insert(place.clone(), pieces),
+                Some(guard) => drop(guard.insert(segments)),
+                None => known.insert(place.clone(), segments),
             }
             Some(entries)
         });
@@ -89,7 +89,11 @@ impl Library {
     }
 
     /// Ends with the first answers that have all segments of the fold.
-    async fn list_fold(&self, key: &StreamKey, fold: &Entry) -> Option<(Arc<[Piece]>, Vec<Entry>)> {
+    async fn list_fold(
+        &self,
+        key: &StreamKey,
+        fold: &Entry,
+    ) -> Option<(Arc<[Segment]>, Vec<Entry>)> {
         let query = RecordingQuery {
             key: Some(key.into()),
             since_ms: fold.walls().start,
@@ -97,20 +101,20 @@ impl Library {
             packed: true,
             ..RecordingQuery::default()
         };
-        let mut asked = gather(self.origins(key), PIECE_TIMEOUT, |it| {
+        let mut asked = gather(self.origins(key), SEGMENT_TIMEOUT, |it| {
             list(it, query.clone())
         });
-        let (mut pieces, mut unanswered) = (Vec::new(), asked.asked());
+        let (mut segments, mut unanswered) = (Vec::new(), asked.asked());
         while let Some(answer) = asked.next().await {
             let Ok(lists) = answer else { continue };
             unanswered -= usize::from(lists.iter().all(api::recordings::is_whole));
-            let listed = api::recordings::outline(&lists).pieces.into_iter();
-            let frames = fold.piece.first..fold.piece.next;
-            pieces.extend(
-                listed.filter(|it| it.epoch == fold.piece.epoch && frames.contains(&it.first)),
+            let listed = api::recordings::outline(&lists).segments.into_iter();
+            let frames = fold.segment.first..fold.segment.next;
+            segments.extend(
+                listed.filter(|it| it.epoch == fold.segment.epoch && frames.contains(&it.first)),
             );
-            if let Some(entries) = fold.unfold(&pieces, unanswered == 0) {
-                return Some((pieces.into(), entries));
+            if let Some(entries) = fold.unfold(&segments, unanswered == 0) {
+                return Some((segments.into(), entries));
             }
         }
         None

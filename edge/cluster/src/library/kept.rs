@@ -12,22 +12,22 @@ use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::limits::FILE_BYTES_MAX;
-use recording::{Content, Piece};
+use recording::{Content, Segment};
 use tokio::sync::OnceCell;
 
 use super::{Bytes, Missing, cache};
-use edge_config::limits::PIECES_CACHE;
+use edge_config::limits::SEGMENTS_CACHE;
 use edge_config::prices;
 
 /// A segment that nobody asks for stays for this long, or up to twice as long.
 const UNUSED: Duration = Duration::from_secs(60);
 
-type Place = (StreamKey, Piece);
+type Place = (StreamKey, Segment);
 
 /// A content, and whether it was asked for since the last expiry.
 type Kept = (Arc<Content>, Arc<AtomicBool>);
 
-pub(super) struct Pieces {
+pub(super) struct Segments {
     cache: Cache<Place, Kept, Bytes>,
     in_use: Mutex<HashMap<Place, Weak<InUse>>>,
 }
@@ -54,21 +54,21 @@ impl Deref for Loaded {
 }
 
 impl Weighter<Place, Kept> for Bytes {
-    fn weight(&self, (_, piece): &Place, _: &Kept) -> u64 {
-        memory(piece).max(1)
+    fn weight(&self, (_, segment): &Place, _: &Kept) -> u64 {
+        memory(segment).max(1)
     }
 }
 
 /// The memory of a loaded segment. A viewer may have invented its name, and a file has at most a frame for each byte.
-fn memory(piece: &Piece) -> u64 {
-    let bytes = piece.bytes.min(FILE_BYTES_MAX);
-    bytes + piece.next.saturating_sub(piece.first).min(bytes) * prices::RECORDED_FRAME
+fn memory(segment: &Segment) -> u64 {
+    let bytes = segment.bytes.min(FILE_BYTES_MAX);
+    bytes + segment.next.saturating_sub(segment.first).min(bytes) * prices::RECORDED_FRAME
 }
 
-impl Pieces {
+impl Segments {
     pub(super) fn new(budget: &Budget) -> Self {
         Self {
-            cache: cache(budget, PIECES_CACHE, Bytes),
+            cache: cache(budget, SEGMENTS_CACHE, Bytes),
             in_use: Mutex::default(),
         }
     }
@@ -132,7 +132,7 @@ impl Pieces {
 }
 
 impl InUse {
-    /// `None` until it is [filled](Pieces::fill).
+    /// `None` until it is [filled](Segments::fill).
     pub(super) fn loaded(self: &Arc<Self>) -> Option<Result<Loaded, Missing>> {
         let (content, permit) = (self.content.get()?.clone(), self.clone());
         Some(content.map(|content| Loaded { content, permit }))

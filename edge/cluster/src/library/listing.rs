@@ -7,8 +7,8 @@ use api::sessions::Reports;
 use fabric::v1::{CatalogRow, RecordingList, RecordingQuery};
 use model::StreamKey;
 use node::origins::{Call, Origin, gather};
-use recording::limits::PIECE_MS_MAX;
-use recording::{Catalog, Outline, Piece, Timeline, packed};
+use recording::limits::SEGMENT_MS_MAX;
+use recording::{Catalog, Outline, Segment, Timeline, packed};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -59,7 +59,7 @@ struct Answers {
     head: RecordingList,
     outline: Outline,
     bytes: u64,
-    newest: Option<Piece>,
+    newest: Option<Segment>,
     catalog: Option<(u64, Catalog)>,
     reports: Reports,
     unanswered: usize,
@@ -82,7 +82,7 @@ impl Library {
         // An outline is short, and its first fold changes when segments expire.
         let is_whole = is_whole || known.iter().any(Entry::is_fold);
         let last = known.last().filter(|_| !is_whole);
-        let mut since_ms = last.map_or(0, |last| last.piece.wall_ms.saturating_sub(LATE_MS));
+        let mut since_ms = last.map_or(0, |last| last.segment.wall_ms.saturating_sub(LATE_MS));
         let bytes = if since_ms > 0 {
             before.found.timeline.bytes()
         } else {
@@ -115,8 +115,8 @@ impl Library {
         if since_ms > 0 || answers.catalog.is_some() {
             let mut known = before.found.timeline.outline();
             known
-                .pieces
-                .retain(|piece| still_there.contains(&piece.wall_ms));
+                .segments
+                .retain(|segment| still_there.contains(&segment.wall_ms));
             answers.outline.add(&known);
         }
         if !answers.has_answer && !known.is_empty() {
@@ -195,12 +195,12 @@ impl Answers {
         self.reports
             .add(lists.first().and_then(|it| it.sessions.as_ref()));
         for list in lists {
-            let pieces = packed::unpack(&list.packed).unwrap_or_default();
-            self.bytes = pieces
+            let segments = packed::unpack(&list.packed).unwrap_or_default();
+            self.bytes = segments
                 .iter()
                 .map(|it| it.bytes)
                 .fold(self.bytes, u64::saturating_add);
-            self.outline.add_listed(&pieces, &list.folds);
+            self.outline.add_listed(&segments, &list.folds);
             self.newest = self.newest.max(list.newest.parse().ok());
             if let Some(row) = &list.catalog {
                 self.add_catalog(row);
@@ -271,10 +271,10 @@ impl Answers {
         });
         let is_empty = timeline.entries().is_empty();
         let last = timeline.entries().last();
-        let pause = last.map(|it| Pause::after(pause, it.piece));
+        let pause = last.map(|it| Pause::after(pause, it.segment));
         // The catalog of one origin may have a segment that another one had not written when it answered.
         let slack_ms = if head.recording && !is_empty {
-            PIECE_MS_MAX
+            SEGMENT_MS_MAX
         } else {
             0
         };
@@ -297,11 +297,11 @@ impl Answers {
         let ended_ms = timeline
             .entries()
             .last()
-            .map_or(0, |it| it.piece.wall_ms + it.piece.duration_ms);
+            .map_or(0, |it| it.segment.wall_ms + it.segment.duration_ms);
         let lack = match (head.is_indexing, self.unanswered > 0 && lacks) {
             (_, true) => Some(Lack {
                 why: "an origin does not answer",
-                is_at_end: listed.is_some_and(|it| it.ended_ms > ended_ms + PIECE_MS_MAX),
+                is_at_end: listed.is_some_and(|it| it.ended_ms > ended_ms + SEGMENT_MS_MAX),
             }),
             (true, false) => Some(Lack {
                 why: "the recording is being indexed",
@@ -328,7 +328,7 @@ impl Answers {
             found.is_growing = head.recording
                 || pause.is_some_and(|it| timeline.may_grow(&catalog, head.published, it.now_ms()));
             let with_newest = self.newest.map(|newest| {
-                let all = timeline.entries().iter().map(|entry| entry.piece);
+                let all = timeline.entries().iter().map(|entry| entry.segment);
                 Arc::new(
                     Timeline::of(&catalog, all.chain([newest])).with_folds(&self.outline.folds),
                 )

@@ -9,7 +9,7 @@ use fabric::v1::RecordingQuery;
 use model::StreamKey;
 use node::origins::gather;
 use quick_cache::sync::Cache;
-use recording::Piece;
+use recording::Segment;
 use recording::broadcast::Part;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -39,16 +39,16 @@ impl Library {
     pub async fn part_for(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         audience: Audience,
     ) -> Result<Part, Missing> {
         let reports = self.reports(key, None).await?;
         let mut decisions = reports.grouping.decisions.clone();
         // A listing may be a moment newer, and name the segment of a broadcast that has just begun.
-        if decisions.is_orphan(piece) {
+        if decisions.is_orphan(segment) {
             decisions = self.find(key, audience).await.grouping.decisions;
         }
-        decisions.part_for(piece, audience).ok_or(Missing::Gone)
+        decisions.part_for(segment, audience).ok_or(Missing::Gone)
     }
 
     /// Whether an operator's ticket is valid for this stream. `own_token` is the fingerprint of this edge's admin token, or empty.

@@ -3,13 +3,13 @@
 //! A segment's date says too little: after the wall clock has stepped back, or with a publisher that is faster than real time, the
 //! date is in the future, and the recording would seem to grow until then.
 
-use recording::Piece;
+use recording::Segment;
 use tokio::time::Instant;
 
 /// The time since this edge first saw a recording's last segment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pause {
-    last: Piece,
+    last: Segment,
     seen: Instant,
     /// The wall time at `seen`, or the segment's end if that is later.
     seen_ms: u64,
@@ -17,7 +17,7 @@ pub(super) struct Pause {
 
 impl Pause {
     /// Continues the pause `before`, unless the last segment is another one.
-    pub(super) fn after(before: Option<Self>, last: Piece) -> Self {
+    pub(super) fn after(before: Option<Self>, last: Segment) -> Self {
         let end_ms = last.wall_ms.saturating_add(last.duration_ms);
         before.filter(|it| it.last == last).unwrap_or_else(|| Self {
             last,

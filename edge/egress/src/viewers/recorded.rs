@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use flv::Tracks;
 use model::{Class, Frame, MediaTime, Position, StreamKey};
-use recording::{Next, Piece, Player, Wanted};
+use recording::{Next, Player, Segment, Wanted};
 use rtmp::chunk::Writer;
 use rtmp::{Message, StreamId};
 
@@ -72,8 +72,8 @@ struct Queued {
 pub enum Step {
     /// More can be written when the client has room.
     Written,
-    /// The library must load this piece.
-    Load(Grant<Play>, Piece),
+    /// The library must load this segment.
+    Load(Grant<Play>, Segment),
     /// The library must find the segments of this fold.
     Unfold(Grant<Play>, recording::Entry),
     /// The library must be asked whether the recording has grown.
@@ -152,7 +152,7 @@ impl Recorded {
         });
     }
 
-    /// Another recording of the same content follows with its next piece, which begins with a key frame (`play2`).
+    /// Another recording of the same content follows with its next segment, which begins with a key frame (`play2`).
     pub fn switch_to(&mut self, grant: Grant<Play>, found: Found) {
         if self.queue.front().is_some_and(|next| next.is_transition) {
             self.queue.pop_front();
@@ -163,7 +163,7 @@ impl Recorded {
             .entries()
             .iter()
             .filter(|it| it.end_ms() > sent);
-        // The next piece in a fold is not known, so the other recording begins at the key frame before.
+        // The next segment in a fold is not known, so the other recording begins at the key frame before.
         let next = later.find(|it| it.position_ms > sent || it.is_fold());
         let place = next.map(|it| it.position_ms.max(sent));
         let end = found.timeline.duration_ms();
@@ -284,13 +284,13 @@ impl Recorded {
 
     // ----- the library
 
-    /// The library has, or has not, loaded a piece.
-    pub fn handle_content(&mut self, key: &StreamKey, piece: &Piece, loaded: Option<Loaded>) {
+    /// The library has, or has not, loaded a segment.
+    pub fn handle_content(&mut self, key: &StreamKey, segment: &Segment, loaded: Option<Loaded>) {
         if self.grant.stream() == key {
             self.is_asking = false;
             let (content, permit) = loaded.map(|it| (it.content, it.permit)).unzip();
             self.segment = permit.or(self.segment.take());
-            self.player.handle_content(piece, content);
+            self.player.handle_content(segment, content);
         }
     }
 
@@ -400,10 +400,10 @@ impl Recorded {
     fn step(&mut self, end: Next) -> Step {
         match end {
             Next::Frame(..) => Step::Written,
-            Next::Load(piece) => {
+            Next::Load(segment) => {
                 self.is_asking = true;
                 self.segment = None;
-                Step::Load(self.grant.clone(), piece)
+                Step::Load(self.grant.clone(), segment)
             }
             Next::Unfold(fold) => {
                 self.is_asking = true;

@@ -25,7 +25,7 @@ use node::budget::{CHECK_EVERY, Permit};
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use recording::sessions::{Clip, content_disposition, file_name, parse_time};
-use recording::{EntityTag, File, Format, Piece, Reel, Sent, Timeline};
+use recording::{EntityTag, File, Format, Reel, Segment, Sent, Timeline};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -196,7 +196,7 @@ impl Downloads {
         };
         let first = clip.first(&found.newest);
         let first = first.map_err(|why| refuse(StatusCode::BAD_REQUEST, &why))?;
-        let content = match self.store.load_part(download.grant, &first.piece).await {
+        let content = match self.store.load_part(download.grant, &first.segment).await {
             Ok(content) => Some(content),
             Err(Missing::Gone) => None,
             Err(why) => return Err(missing(why, UNREADABLE).into()),
@@ -229,7 +229,7 @@ impl Downloads {
         let [program, address] = download.clients().map(|it| self.begun.get(&it));
         // An import or a VOD file has one version.
         let mut entries = found.newest.entries().iter();
-        let may_guess = download.is_of_player() || entries.all(|it| it.piece.is_imported());
+        let may_guess = download.is_of_player() || entries.all(|it| it.segment.is_imported());
         let begun = match may_guess {
             true => program.or(address).map(|it| it.lock().tag),
             false => program.and_then(|it| it.lock().version_with(offset)),
@@ -276,13 +276,13 @@ impl Downloads {
             Some(Wanted::Whole | Wanted::Nothing) | None => None,
         };
         let exists = |reel: &Reel| {
-            let (piece, mut all) = (reel.entry.piece, found.newest.entries().iter());
-            all.any(|it| (it.piece.epoch, it.piece.first) == (piece.epoch, piece.first))
+            let (segment, mut all) = (reel.entry.segment, found.newest.entries().iter());
+            all.any(|it| (it.segment.epoch, it.segment.first) == (segment.epoch, segment.first))
         };
         let is_there = first.into_iter().chain(file.reels.last()).all(exists);
         let (decisions, audience) = (&found.grouping.decisions, download.grant.audience());
         let is_withheld = |reel: &Reel| {
-            let part = decisions.part_for(&reel.entry.piece, audience);
+            let part = decisions.part_for(&reel.entry.segment, audience);
             part.and_then(|it| it.of_entry(reel.entry)) != Some(reel.entry)
         };
         let is_there = is_there && !file.reels.iter().any(is_withheld);
@@ -346,7 +346,7 @@ impl Downloads {
         {
             match self
                 .store
-                .load_part(download.grant, &reel.entry.piece)
+                .load_part(download.grant, &reel.entry.segment)
                 .await
             {
                 Err(Missing::Memory(why)) => return short(why),
@@ -399,21 +399,21 @@ impl Downloads {
             async move {
                 let file = &exported.export.files[index];
                 let reel = &reels(file, &range)[nth];
-                let (stream, piece) = (grant.stream(), &reel.entry.piece);
+                let (stream, segment) = (grant.stream(), &reel.entry.segment);
                 // After an error, the client cannot take what it has for the whole file.
                 let loaded = match first {
                     Some(loaded) => loaded,
-                    None => load_patiently(&store, &grant, piece).await,
+                    None => load_patiently(&store, &grant, segment).await,
                 };
                 let Ok(content) = loaded.inspect_err(|why| grant.trace().fail((*why).into())) else {
                     return vec![Err(io::Error::other("a segment was lost"))];
                 };
                 let Some(body) = file.body(reel, &content) else {
-                    warn!(%stream, %piece, "a download ends: a segment does not fit the file's index");
+                    warn!(%stream, %segment, "a download ends: a segment does not fit the file's index");
                     return vec![Err(io::Error::other("a segment does not fit"))];
                 };
                 if body.unforeseen > 0 {
-                    warn!(%stream, %piece, frames = body.unforeseen, "the MP4 file lacks frames of an unannounced track: use `selvage record export`");
+                    warn!(%stream, %segment, frames = body.unforeseen, "the MP4 file lacks frames of an unannounced track: use `selvage record export`");
                 }
                 let mut parts = cut(body.parts, file.head.len() as u64 + reel.at, &range);
                 if let Some(last) = parts.pop() {
@@ -431,11 +431,11 @@ impl Downloads {
 async fn load_patiently(
     store: &egress::Recordings,
     grant: &Grant<Play>,
-    piece: &Piece,
+    segment: &Segment,
 ) -> Result<Loaded, Missing> {
     let until = Instant::now() + WRITE_STALL;
     loop {
-        match store.load_part(grant, piece).await {
+        match store.load_part(grant, segment).await {
             Err(Missing::Memory(_)) if Instant::now() < until => {
                 tokio::time::sleep(CHECK_EVERY).await;
             }

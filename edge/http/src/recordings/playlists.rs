@@ -94,7 +94,7 @@ impl Playlists {
         if entries.is_empty() {
             return nothing(&found);
         }
-        if !entries.iter().any(|it| it.piece.has_media()) {
+        if !entries.iter().any(|it| it.segment.has_media()) {
             let why = "this recording has neither audio nor video: download it as .flv";
             return refuse(StatusCode::NOT_ACCEPTABLE, why);
         }
@@ -132,7 +132,7 @@ impl Playlists {
             set(
                 &mut response,
                 FIRST,
-                &format!("{}-{}", first.piece.epoch.0, first.from),
+                &format!("{}-{}", first.segment.epoch.0, first.from),
             );
             set(&mut response, OFFSET, &format!("{seconds}.{millis:03}"));
         }
@@ -191,7 +191,7 @@ impl Playlists {
         let mut start_ms = 0;
         if let Some(first) = first {
             let has_frame = |it: &&Entry| {
-                it.piece.epoch == first.epoch && (it.from..it.piece.next).contains(&first.seq)
+                it.segment.epoch == first.epoch && (it.from..it.segment.next).contains(&first.seq)
             };
             let entry = found.timeline.entries().iter().rfind(has_frame);
             let entry = entry.ok_or(Missing::Gone)?;

@@ -413,7 +413,7 @@ async fn load(job: &Job) -> Result<Prepared, Failure> {
         .map_err(|why| unusable(&Fault::from(why).text))?;
     for entry in timeline.entries().iter().take_while(|it| !it.is_fold()) {
         made_of.push(*entry);
-        let loaded = recordings.load(&grant, &entry.piece).await;
+        let loaded = recordings.load(&grant, &entry.segment).await;
         let loaded = loaded.map_err(|why| unusable(&Fault::from(why).text))?;
         let mut frames = loaded
             .in_force

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use amf::Value;
 use model::StreamKey;
 use node::budget::Short;
-use recording::{Piece, Wanted};
+use recording::{Segment, Wanted};
 use rtmp::StreamId;
 use session::{Notice, PlayStart, PlayWindow, Refusal, Reply, RequestId};
 use tracing::debug;
@@ -51,13 +51,13 @@ impl Client {
         });
     }
 
-    /// A piece that the client plays is needed.
-    fn load(self: &Rc<Self>, id: StreamId, grant: Grant<Play>, piece: Piece) {
+    /// A segment that the client plays is needed.
+    fn load(self: &Rc<Self>, id: StreamId, grant: Grant<Play>, segment: Segment) {
         let client = Rc::downgrade(self);
         let recordings = self.context.settings.recordings.clone();
         node::task::spawn_local(async move {
             let content = loop {
-                let loaded = recordings.load(&grant, &piece).await;
+                let loaded = recordings.load(&grant, &segment).await;
                 // A segment that is gone may have been replaced by a longer one.
                 if let Err(missing @ (Missing::Origin | Missing::Store | Missing::Memory(_))) =
                     loaded
@@ -79,7 +79,7 @@ impl Client {
             };
             client.update(|state, _| {
                 if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
-                    play.handle_content(grant.stream(), &piece, content);
+                    play.handle_content(grant.stream(), &segment, content);
                 }
             });
         });
@@ -336,7 +336,7 @@ impl State {
         match step {
             Step::Written => return true,
             Step::Nothing => {}
-            Step::Load(grant, piece) => own.load(id, grant, piece),
+            Step::Load(grant, segment) => own.load(id, grant, segment),
             Step::Unfold(grant, fold) => own.unfold(id, grant, fold),
             Step::Grow(grant) => {
                 if self.catch_up(own, id) {

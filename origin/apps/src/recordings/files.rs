@@ -1,9 +1,9 @@
 //! Recordings as the files under `/streams` of an application.
 
 use bytes::BytesMut;
-use fabric::pieces;
-use fabric::v1::PieceQuery;
-use fabric::v1::piece_query::Step;
+use fabric::segments;
+use fabric::v1::SegmentQuery;
+use fabric::v1::segment_query::Step;
 use flv::file::Tag;
 use model::{Class, Frame, StreamKey};
 use recording::{Content, ImportQueue, Imported, Importer};
@@ -27,8 +27,8 @@ impl Recordings {
         let (first, last) = (timeline.entries().first()?, timeline.entries().last()?);
         Some(RecordingFile {
             bytes: timeline.bytes() as f64,
-            began_ms: first.piece.wall_ms as f64,
-            ended_ms: (last.piece.wall_ms + last.piece.duration_ms) as f64,
+            began_ms: first.segment.wall_ms as f64,
+            ended_ms: (last.segment.wall_ms + last.segment.duration_ms) as f64,
         })
     }
 
@@ -72,15 +72,15 @@ impl Recordings {
         let mut queue = ImportQueue::default();
         for entry in timeline.entries() {
             let file = Elsewhere::new(self.raft.clone())
-                .read(&from, &entry.piece)
+                .read(&from, &entry.segment)
                 .await?;
-            let content = Content::read(&entry.piece, BytesMut::from(&file[..]));
+            let content = Content::read(&entry.segment, BytesMut::from(&file[..]));
             let content = content.map_err(|damage| Status::data_loss(damage.to_string()))?;
             // A segment that continues another one has its configurations.
             let configs = content
                 .in_force
                 .iter()
-                .filter(|_| entry.position_ms == 0 || entry.piece.first == 0);
+                .filter(|_| entry.position_ms == 0 || entry.segment.first == 0);
             let configs = configs.map(|frame| (entry.position_ms, frame));
             let frames = content.frames.iter().filter(|it| it.at.seq >= entry.from);
             let frames = frames.map(|it| (entry.position_of(it.frame.time), &it.frame));
@@ -105,7 +105,7 @@ impl Recordings {
     /// Stores a segment at as many origins as keep the segments of a publish.
     async fn store(&self, key: &StreamKey, segment: &Imported) -> Result<(), Status> {
         let finished = &segment.finished;
-        let details = PieceQuery {
+        let details = SegmentQuery {
             step: if segment.is_first {
                 Step::Over
             } else {
@@ -113,15 +113,15 @@ impl Recordings {
             }
             .into(),
             is_last: segment.is_last,
-            ..PieceQuery::default()
+            ..SegmentQuery::default()
         };
         let store = |origin| {
             let mut origin = Client::new(origin);
-            let name = finished.piece.to_string();
-            let messages = pieces::store(key, name, &finished.data, details.clone());
+            let name = finished.segment.to_string();
+            let messages = segments::store(key, name, &finished.data, details.clone());
             async move { origin.store(futures_util::stream::iter(messages)).await }
         };
-        pieces::store_copies(self.origins(), PATIENCE, store)
+        segments::store_copies(self.origins(), PATIENCE, store)
             .await
             .map(drop)
     }

@@ -13,9 +13,9 @@ impl Recordings {
         let key = self.key(name)?;
         let origins = self.settled(&key).await;
         let timeline = self.for_viewers(&key, origins.timeline_so_far(&key).await);
-        let piece = &timeline.entries().first()?.piece;
-        let file = origins.read(&key, piece).await.unwrap_or_default();
-        let content = Content::read(piece, BytesMut::from(&file[..])).ok();
+        let segment = &timeline.entries().first()?.segment;
+        let file = origins.read(&key, segment).await.unwrap_or_default();
+        let content = Content::read(segment, BytesMut::from(&file[..])).ok();
         let frames = content.iter().flat_map(|it| {
             it.in_force
                 .iter()

@@ -11,7 +11,7 @@ use model::StreamKey;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
 use recording::packed::List;
-use recording::{Piece, Recording, Summary};
+use recording::{Recording, Segment, Summary};
 
 use super::{Age, Bucket, LATE_MS, plain};
 use crate::hashed_name;
@@ -30,7 +30,7 @@ const OBJECTS_MAX: usize = 8;
 #[derive(Default)]
 pub(super) struct Index {
     objects: Vec<Path>,
-    pieces: List,
+    segments: List,
     through_ms: u64,
     has_damage: bool,
 }
@@ -38,14 +38,14 @@ pub(super) struct Index {
 impl Index {
     /// Whether it has what the catalog lists.
     fn has_all(&self, listed: &Summary) -> bool {
-        let outline = self.pieces.outline(&(0..0));
-        let is_last = |it: &Piece| {
+        let outline = self.segments.outline(&(0..0));
+        let is_last = |it: &Segment| {
             let ends = it.wall_ms + it.duration_ms >= listed.ended_ms;
             it.epoch == listed.epoch && ends && !outline.folds.contains_key(it)
         };
         self.objects.len() <= OBJECTS_MAX
-            && self.pieces.bytes() >= listed.bytes
-            && outline.pieces.iter().any(is_last)
+            && self.segments.bytes() >= listed.bytes
+            && outline.segments.iter().any(is_last)
     }
 }
 
@@ -79,41 +79,41 @@ impl Bucket {
         if begins_with_index {
             self.read_index(key, index).await?;
         }
-        let mut pieces = List::default();
+        let mut segments = List::default();
         if begins_with_index && self.has_oldest(key, index).await? {
             if indexed.is_some_and(|it| index.has_all(&it)) {
-                return Ok(index.pieces.clone());
+                return Ok(index.segments.clone());
             }
         } else {
             let has_more;
-            (pieces, has_more) = self.first_page(key).await?;
+            (segments, has_more) = self.first_page(key).await?;
             if !has_more {
-                return Ok(pieces);
+                return Ok(segments);
             }
             if !begins_with_index {
                 self.read_index(key, index).await?;
             }
         }
         // A lifecycle rule removes the oldest segments, but not their names from the index.
-        let listed_ms = pieces.last().map_or(0, |piece| piece.wall_ms);
-        pieces.add(&index.pieces, listed_ms);
+        let listed_ms = segments.last().map_or(0, |segment| segment.wall_ms);
+        segments.add(&index.segments, listed_ms);
         let since_ms = listed_ms.max(index.through_ms.saturating_sub(LATE_MS));
         let newer = self.list_since(key, since_ms).await?;
         let has_ended = indexed.is_some_and(|it| it.ended_ms + LATE_MS < node::clock::now_ms());
         let lacks_end = has_ended && newer.last().is_some_and(|it| it.wall_ms > index.through_ms);
         let is_due =
             lacks_end || newer.count() > UNINDEXED_MAX || index.objects.len() > OBJECTS_MAX;
-        pieces.add(&newer, 0);
+        segments.add(&newer, 0);
         if indexed.is_some() && is_due {
             // The list is right without it.
-            if let Ok(written) = self.put_index(key, &pieces, true).await {
+            if let Ok(written) = self.put_index(key, &segments, true).await {
                 let replaced = std::mem::take(index).objects.into_iter();
                 let _ = self
                     .delete(replaced.filter(|path| *path != written).collect())
                     .await;
             }
         }
-        Ok(pieces)
+        Ok(segments)
     }
 
     /// Writes the index of a recording whose segments were all listed, if it is long enough.
@@ -121,10 +121,10 @@ impl Bucket {
         &self,
         key: &StreamKey,
         recording: &Recording,
-        pieces: &[Piece],
+        segments: &[Segment],
     ) -> io::Result<()> {
-        if pieces.len() > UNINDEXED_MAX && is_indexed(recording) {
-            self.write_index(key, pieces, true).await?;
+        if segments.len() > UNINDEXED_MAX && is_indexed(recording) {
+            self.write_index(key, segments, true).await?;
         }
         Ok(())
     }
@@ -133,20 +133,20 @@ impl Bucket {
     pub(crate) async fn write_index(
         &self,
         key: &StreamKey,
-        pieces: &[Piece],
+        segments: &[Segment],
         is_all: bool,
     ) -> io::Result<Path> {
         let mut list = List::default();
-        list.insert(pieces);
+        list.insert(segments);
         self.put_index(key, &list, is_all).await
     }
 
-    async fn put_index(&self, key: &StreamKey, pieces: &List, is_all: bool) -> io::Result<Path> {
-        let last = pieces.last().filter(|_| is_all);
-        let (through_ms, data) = (last.map_or(0, |last| last.wall_ms), pieces.pack());
+    async fn put_index(&self, key: &StreamKey, segments: &List, is_all: bool) -> io::Result<Path> {
+        let last = segments.last().filter(|_| is_all);
+        let (through_ms, data) = (last.map_or(0, |last| last.wall_ms), segments.pack());
         let name = format!(
             "{through_ms:013}-{}-{:08x}",
-            pieces.count(),
+            segments.count(),
             crc32c::crc32c(&data)
         );
         let path = self.index_folder(key).join(name);
@@ -161,7 +161,7 @@ impl Bucket {
 
     /// Whether the store still has the oldest segment of an index.
     async fn has_oldest(&self, key: &StreamKey, index: &Index) -> io::Result<bool> {
-        let Some(oldest) = index.pieces.first() else {
+        let Some(oldest) = index.segments.first() else {
             return Ok(false);
         };
         match self.store.head(&self.path(key, &oldest)).await {
@@ -196,9 +196,9 @@ impl Bucket {
                 let is_whole = fields.nth(1) == Some(&format!("{:08x}", crc32c::crc32c(&data)));
                 // What a damaged one has is listed from the store.
                 if let (Some(through_ms), true) = (through_ms, is_whole)
-                    && let Some(pieces) = List::unpack(&data)
+                    && let Some(segments) = List::unpack(&data)
                 {
-                    index.pieces.add(&pieces, 0);
+                    index.segments.add(&segments, 0);
                     index.through_ms = index.through_ms.max(through_ms);
                 } else {
                     index.has_damage = true;

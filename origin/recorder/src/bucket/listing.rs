@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 use model::StreamKey;
 use parking_lot::Mutex;
 use recording::packed::List;
-use recording::{Piece, Recording, Summary};
+use recording::{Recording, Segment, Summary};
 
 use super::index::{Index, is_indexed};
 use super::{Age, Bucket, LATE_MS};
-use origin_config::limits::{PIECES_LISTED, STREAMS_LISTED};
+use origin_config::limits::{SEGMENTS_LISTED, STREAMS_LISTED};
 
 /// For how long a list counts.
 const FRESH: Duration = Duration::from_secs(2);
@@ -22,7 +22,7 @@ const WHOLE_EVERY: Duration = Duration::from_secs(60);
 /// The segments of a stream in the object store.
 #[derive(Clone, Debug, Default)]
 pub struct Listed {
-    pub pieces: List,
+    pub segments: List,
     /// Why they may not be all.
     pub problem: Option<Problem>,
 }
@@ -49,7 +49,7 @@ struct Known {
     /// When everything was listed, and the revision of the recording then.
     whole: Option<(Instant, Option<u64>)>,
     /// What this origin has uploaded since the store was asked.
-    uploaded: Vec<Piece>,
+    uploaded: Vec<Segment>,
 }
 
 impl fmt::Display for Problem {
@@ -119,7 +119,11 @@ impl Bucket {
                 return;
             }
             known.uploaded.clear();
-            let newest = known.listed.pieces.last().map_or(0, |piece| piece.wall_ms);
+            let newest = known
+                .listed
+                .segments
+                .last()
+                .map_or(0, |segment| segment.wall_ms);
             (!is_whole).then(|| newest.saturating_sub(LATE_MS))
         };
         let found = match since_ms {
@@ -131,14 +135,14 @@ impl Bucket {
         known.listed.problem = match (found, since_ms) {
             (Err(error), _) => Some(Problem::Failed(error.to_string().into())),
             (Ok(found), Some(_)) => {
-                known.listed.pieces.add(&found, 0);
+                known.listed.segments.add(&found, 0);
                 None
             }
             (Ok(found), None) => {
-                known.listed.pieces = found;
+                known.listed.segments = found;
                 known
                     .listed
-                    .pieces
+                    .segments
                     .insert(&std::mem::take(&mut known.uploaded));
                 known.whole = Some((Instant::now(), revision));
                 None
@@ -147,13 +151,13 @@ impl Bucket {
     }
 
     /// This origin has uploaded a segment.
-    pub(super) fn note_uploaded(&self, key: &StreamKey, piece: Piece) {
+    pub(super) fn note_uploaded(&self, key: &StreamKey, segment: Segment) {
         let listing = self.listings.lock().get(key).cloned();
         if let Some(listing) = listing {
             let known = &mut *listing.known.lock();
-            known.listed.pieces.insert(&[piece]);
+            known.listed.segments.insert(&[segment]);
             if listing.asking.try_lock().is_err() {
-                known.uploaded.push(piece);
+                known.uploaded.push(segment);
             }
         }
     }
@@ -161,8 +165,10 @@ impl Bucket {
     fn listing(&self, key: &StreamKey) -> Arc<Listing> {
         let mut all = self.listings.lock();
         if !all.contains_key(key) {
-            let pieces = all.values().map(|it| it.known.lock().listed.pieces.count());
-            if all.len() >= STREAMS_LISTED || pieces.sum::<usize>() > PIECES_LISTED {
+            let segments = all
+                .values()
+                .map(|it| it.known.lock().listed.segments.count());
+            if all.len() >= STREAMS_LISTED || segments.sum::<usize>() > SEGMENTS_LISTED {
                 // Those that nobody asks about at this moment.
                 all.retain(|_, listing| Arc::strong_count(listing) > 1);
             }

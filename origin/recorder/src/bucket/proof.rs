@@ -10,7 +10,7 @@ use model::StreamKey;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _};
 use recording::seal::{HEAD_BYTES, Seal};
-use recording::{Evidence, Owner, Piece, packed};
+use recording::{Evidence, Owner, Segment, packed};
 
 use super::{Bucket, REQUESTS, plain};
 use crate::hashed_name;
@@ -32,8 +32,8 @@ pub struct Logs {
 
 /// What is known about some segments of a stream.
 pub struct Proof {
-    pub(crate) evidence: Vec<(Piece, Evidence)>,
-    claims: Vec<(Path, Vec<Piece>)>,
+    pub(crate) evidence: Vec<(Segment, Evidence)>,
+    claims: Vec<(Path, Vec<Segment>)>,
 }
 
 impl Bucket {
@@ -99,11 +99,11 @@ impl Bucket {
     }
 
     /// Claims segments of a recording for a log.
-    pub async fn claim(&self, key: &StreamKey, log: u64, pieces: &[Piece]) -> io::Result<()> {
-        let Some(first) = pieces.first() else {
+    pub async fn claim(&self, key: &StreamKey, log: u64, segments: &[Segment]) -> io::Result<()> {
+        let Some(first) = segments.first() else {
             return Ok(());
         };
-        let data = packed::pack(pieces);
+        let data = packed::pack(segments);
         let name = format!("{:013}-{:08x}", first.wall_ms, crc32c::crc32c(&data));
         let path = self.claims_folder(key, log).join(name);
         self.store.put(&path, data.into()).await.map_err(plain)?;
@@ -114,10 +114,10 @@ impl Bucket {
     pub(crate) async fn sealed_by(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
     ) -> io::Result<Option<u64>> {
-        let (path, head) = (self.path(key, piece), 0..HEAD_BYTES as u64);
-        if piece.bytes < head.end {
+        let (path, head) = (self.path(key, segment), 0..HEAD_BYTES as u64);
+        if segment.bytes < head.end {
             return Ok(None);
         }
         match self.store.get_range(&path, head).await {
@@ -131,7 +131,7 @@ impl Bucket {
         &self,
         key: &StreamKey,
         logs: &Logs,
-        pieces: Vec<Piece>,
+        segments: Vec<Segment>,
     ) -> io::Result<Proof> {
         let paths = self.objects(&self.claims_folder(key, logs.own)).await?;
         let read = stream::iter(paths).map(|path| {
@@ -144,18 +144,18 @@ impl Bucket {
                     data => data?,
                 };
                 let sum = format!("-{:08x}", crc32c::crc32c(&data));
-                let pieces = packed::unpack(&data).filter(|_| path.as_ref().ends_with(&sum));
-                Ok::<_, io::Error>((path, pieces.unwrap_or_default()))
+                let segments = packed::unpack(&data).filter(|_| path.as_ref().ends_with(&sum));
+                Ok::<_, io::Error>((path, segments.unwrap_or_default()))
             })
         });
         let claims: Vec<_> = read.buffer_unordered(REQUESTS).try_collect().await?;
-        let claimed: &BTreeSet<Piece> = &claims.iter().flat_map(|it| it.1.clone()).collect();
-        let evidence = stream::iter(pieces).map(|piece| {
+        let claimed: &BTreeSet<Segment> = &claims.iter().flat_map(|it| it.1.clone()).collect();
+        let evidence = stream::iter(segments).map(|segment| {
             node::task::boxed(async move {
-                let is_claimed = claimed.contains(&piece);
+                let is_claimed = claimed.contains(&segment);
                 let sealed = match is_claimed && logs.neighbours.is_empty() {
                     true => None,
-                    false => self.sealed_by(key, &piece).await?,
+                    false => self.sealed_by(key, &segment).await?,
                 };
                 let evidence = Evidence {
                     owner: Owner::of(sealed, logs.own, &logs.neighbours),
@@ -163,7 +163,7 @@ impl Bucket {
                     claims_since_ms: logs.marked_ms.unwrap_or(u64::MAX),
                     may_be_shared: true,
                 };
-                Ok::<_, io::Error>((piece, evidence))
+                Ok::<_, io::Error>((segment, evidence))
             })
         });
         let evidence = evidence.buffered(REQUESTS).try_collect().await?;
@@ -171,9 +171,14 @@ impl Bucket {
     }
 
     /// Removes the claims that `removed` has used up. `left` are the segments that the bucket still has. Both are in order.
-    pub async fn release(&self, proof: Proof, removed: &[Piece], left: &[Piece]) -> io::Result<()> {
+    pub async fn release(
+        &self,
+        proof: Proof,
+        removed: &[Segment],
+        left: &[Segment],
+    ) -> io::Result<()> {
         let has_any =
-            |claim: &[Piece], of: &[Piece]| claim.iter().any(|it| of.binary_search(it).is_ok());
+            |claim: &[Segment], of: &[Segment]| claim.iter().any(|it| of.binary_search(it).is_ok());
         let claims = proof.claims.into_iter();
         let used = claims.filter(|(_, claim)| has_any(claim, removed) && !has_any(claim, left));
         self.delete(used.map(|(path, _)| path).collect()).await

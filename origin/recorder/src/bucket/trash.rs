@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::StreamKey;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore as _, ObjectStoreExt as _};
-use recording::Piece;
+use recording::Segment;
 
 use super::{Bucket, REQUESTS, plain};
 use crate::{TRASHED, hashed_name};
@@ -27,8 +27,8 @@ const BATCH: usize = 1_000;
 
 impl Bucket {
     /// Moves segments of a stream to the trash.
-    pub(crate) async fn discard(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<()> {
-        for some in pieces.chunks(BATCH) {
+    pub(crate) async fn discard(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<()> {
+        for some in segments.chunks(BATCH) {
             let note = self.folder(&format!("{MOVES}/{}-{}", hashed_name(key), some[0].wall_ms));
             if let Err(error) = self.copy_to_trash(key, some, &note).await {
                 return self.note_removal(Some(key), Err(error));
@@ -42,7 +42,7 @@ impl Bucket {
     async fn copy_to_trash(
         &self,
         key: &StreamKey,
-        pieces: &[Piece],
+        segments: &[Segment],
         note: &Path,
     ) -> io::Result<()> {
         let begun = match self.get(note).await {
@@ -58,8 +58,8 @@ impl Bucket {
             let written = self.store.put(note, seconds.to_string().into()).await;
             written.map_err(plain)?;
         }
-        let in_trash = |piece: &Piece| trash.clone().join(format!("{piece}{TRASHED}"));
-        let moves = pieces.iter().map(|it| (self.path(key, it), in_trash(it)));
+        let in_trash = |segment: &Segment| trash.clone().join(format!("{segment}{TRASHED}"));
+        let moves = segments.iter().map(|it| (self.path(key, it), in_trash(it)));
         let moves: Vec<_> = moves.filter(|(_, to)| !copied.contains(to)).collect();
         let copies = stream::iter(moves).map(|(from, to)| {
             node::task::boxed(async move {

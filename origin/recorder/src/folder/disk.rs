@@ -5,12 +5,12 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Wri
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use recording::Piece;
+use recording::Segment;
 use recording::index::{Disk, Mark};
 use recording::manifest::File;
 
 use super::manifests::{file, stamp};
-use super::{is_absent, piece, remove_if_unfinished};
+use super::{is_absent, remove_if_unfinished, segment};
 use crate::storing::TIDY_AFTER;
 
 #[derive(Debug)]
@@ -48,11 +48,11 @@ impl Disk for Paths {
         })
     }
 
-    fn file(&self, piece: &Piece) -> Option<File> {
-        file(*piece, &self.recording.join(piece.to_string()))
+    fn file(&self, segment: &Segment) -> Option<File> {
+        file(*segment, &self.recording.join(segment.to_string()))
     }
 
-    fn list(&self, visit: &mut dyn FnMut(Piece) -> io::Result<()>) -> io::Result<Vec<String>> {
+    fn list(&self, visit: &mut dyn FnMut(Segment) -> io::Result<()>) -> io::Result<Vec<String>> {
         let mut folders = Vec::new();
         let entries = match fs::read_dir(&self.recording) {
             Err(error) if is_absent(&error) => return Ok(folders),
@@ -60,8 +60,8 @@ impl Disk for Paths {
         };
         for entry in entries {
             let entry = entry?;
-            match piece(&entry) {
-                Some(piece) => visit(piece)?,
+            match segment(&entry) {
+                Some(segment) => visit(segment)?,
                 None if entry.file_type().is_ok_and(|it| it.is_dir()) => {
                     folders.extend(entry.file_name().into_string());
                 }

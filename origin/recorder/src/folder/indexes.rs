@@ -10,7 +10,7 @@ use std::{fs, io};
 use model::StreamKey;
 use node::clock::now_ms;
 use parking_lot::{Mutex, MutexGuard};
-use recording::Piece;
+use recording::Segment;
 use recording::index::{Disk, HEAD, Index, UNINDEXED_MAX};
 use recording::manifest::Change;
 use tracing::{debug, info, warn};
@@ -61,9 +61,9 @@ impl Holding<'_> {
     }
 
     /// See [`Index::note`].
-    pub(super) fn note(&self, piece: &Piece, change: Option<Change>) {
+    pub(super) fn note(&self, segment: &Segment, change: Option<Change>) {
         if let Some(it) = &self.indexed {
-            it.index.lock().note(&it.paths, piece, change);
+            it.index.lock().note(&it.paths, segment, change);
         }
     }
 }
@@ -198,7 +198,7 @@ impl Folder {
         let indexed = self.hold(key).indexed.clone()?;
         let mut index = indexed.index.lock();
         let mut days = index.days(&indexed.paths).ok()?.values();
-        days.find(|it| !it.outline.pieces.is_empty())?;
+        days.find(|it| !it.outline.segments.is_empty())?;
         index.folders().map(<[String]>::to_vec)
     }
 

@@ -10,10 +10,10 @@ use recording::index::{Page, Summary, UNINDEXED_MAX};
 use recording::manifest::{Held, Manifest};
 use recording::packed::List;
 use recording::repair::Digest;
-use recording::{Day, Outline, Piece};
+use recording::{Day, Outline, Segment};
 
 use super::indexes::Stale;
-use super::{Folder, piece};
+use super::{Folder, segment};
 
 /// The part of a recording that a listing has.
 #[derive(Clone, Debug)]
@@ -31,7 +31,7 @@ pub struct Wanted {
 pub struct Listed {
     pub outline: Outline,
     /// The oldest segment, also if it is not wanted.
-    pub oldest: Option<Piece>,
+    pub oldest: Option<Segment>,
     /// The listing may differ from the folder, because the recording is being indexed.
     pub is_indexing: bool,
 }
@@ -41,10 +41,10 @@ impl Folder {
     pub fn listing(&self, key: &StreamKey, wanted: &Wanted) -> io::Result<Listed> {
         let asked = self.ask(key, Stale::Accept, |index, disk| {
             let mut days = index.days(disk)?.values();
-            let oldest = days.find_map(|it| it.outline.pieces.first().copied());
+            let oldest = days.find_map(|it| it.outline.segments.first().copied());
             let outline = match wanted.is_outline && wanted.walls.start == 0 {
                 true => index.outline(disk, now_ms())?,
-                false => index.pieces(disk, &wanted.walls, wanted.enough)?.into(),
+                false => index.segments(disk, &wanted.walls, wanted.enough)?.into(),
             };
             Ok(Listed {
                 outline,
@@ -62,31 +62,31 @@ impl Folder {
     }
 
     fn list_folder(&self, key: &StreamKey, wanted: &Wanted) -> io::Result<Listed> {
-        let mut pieces = self.list(key, piece)?;
-        pieces.sort_unstable();
+        let mut segments = self.list(key, segment)?;
+        segments.sort_unstable();
         Ok(Listed {
-            oldest: pieces.first().copied(),
-            outline: wanted.of(&pieces),
+            oldest: segments.first().copied(),
+            outline: wanted.of(&segments),
             is_indexing: false,
         })
     }
 
     /// The segments with these wall times, in order.
-    pub fn pieces(&self, key: &StreamKey, walls: &Range<u64>) -> io::Result<Vec<Piece>> {
+    pub fn segments(&self, key: &StreamKey, walls: &Range<u64>) -> io::Result<Vec<Segment>> {
         let asked = self.ask(key, Stale::Wait, |index, disk| {
-            index.pieces(disk, walls, usize::MAX)
+            index.segments(disk, walls, usize::MAX)
         });
-        if let Some(pieces) = asked? {
-            return Ok(pieces);
+        if let Some(segments) = asked? {
+            return Ok(segments);
         }
-        let mut pieces = self.list(key, piece)?;
-        pieces.retain(|it| walls.contains(&it.wall_ms));
-        pieces.sort_unstable();
-        Ok(pieces)
+        let mut segments = self.list(key, segment)?;
+        segments.retain(|it| walls.contains(&it.wall_ms));
+        segments.sort_unstable();
+        Ok(segments)
     }
 
     /// The outline of the stream, and the first damaged file of each day.
-    pub(crate) fn outline(&self, key: &StreamKey) -> io::Result<(Outline, Vec<Piece>)> {
+    pub(crate) fn outline(&self, key: &StreamKey) -> io::Result<(Outline, Vec<Segment>)> {
         let damaged = self.days(key)?.into_values().filter_map(|it| it.damaged);
         let outline = match self.ask(key, Stale::Wait, |index, disk| {
             index.outline(disk, now_ms())
@@ -103,9 +103,9 @@ impl Folder {
             return Ok(days);
         }
         let all = self.survey_folder(key)?;
-        let days = all.chunk_by(|one, next| Day::of(&one.piece) == Day::of(&next.piece));
+        let days = all.chunk_by(|one, next| Day::of(&one.segment) == Day::of(&next.segment));
         Ok(days
-            .map(|it| (Day::of(&it[0].piece), Summary::of(it)))
+            .map(|it| (Day::of(&it[0].segment), Summary::of(it)))
             .collect())
     }
 
@@ -129,7 +129,7 @@ impl Folder {
             pages.collect::<io::Result<Vec<_>>>().map(|it| it.concat())
         });
         let mut all = asked?.map_or_else(|| self.survey_folder(key), Ok)?;
-        all.retain(|it| walls.contains(&it.piece.wall_ms));
+        all.retain(|it| walls.contains(&it.segment.wall_ms));
         Ok(all)
     }
 
@@ -137,9 +137,9 @@ impl Folder {
     fn check_files(&self, key: &StreamKey, day: Day) -> io::Result<()> {
         let page = self.ask(key, Stale::Wait, |index, disk| index.page(disk, day))?;
         for known in page.iter().flat_map(Page::files) {
-            let piece = known.piece;
-            if super::manifests::file(piece, &self.file(key, &piece)) != Some(known) {
-                self.hold(key).note(&piece, None);
+            let segment = known.segment;
+            if super::manifests::file(segment, &self.file(key, &segment)) != Some(known) {
+                self.hold(key).note(&segment, None);
                 self.note_changed(key);
             }
         }
@@ -192,12 +192,12 @@ impl Wanted {
             .filter(|_| is_outlined && all.count() > UNINDEXED_MAX)
         {
             Some(newest) => all.outline(&Outline::recent(newest.wall_ms, now_ms())),
-            None => self.of(&all.pieces(&self.walls, self.enough)),
+            None => self.of(&all.segments(&self.walls, self.enough)),
         }
     }
 
     /// What is wanted of all segments of a store, which are in order.
-    fn of(&self, all: &[Piece]) -> Outline {
+    fn of(&self, all: &[Segment]) -> Outline {
         let later = &all[all.partition_point(|it| it.wall_ms < self.walls.start)..];
         let within = &later[..later.partition_point(|it| it.wall_ms < self.walls.end)];
         match within.last() {

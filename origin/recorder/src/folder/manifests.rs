@@ -13,13 +13,13 @@ use recording::limits::FILE_BYTES_MAX;
 use recording::manifest::{Change, Condition, File, Held, Manifest};
 use recording::repair::preference;
 use recording::seal::{self, HEAD_BYTES, Seal};
-use recording::{Day, Piece};
+use recording::{Day, Segment};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::Errno;
 use tracing::warn;
 
 use super::indexes::{Holding, Stale};
-use super::{Folder, piece};
+use super::{Folder, segment};
 use crate::hashed_name;
 
 /// The manifests that are kept in memory for players have so many segments together, unless there is only one.
@@ -49,12 +49,12 @@ pub(super) fn stamp(about: &Metadata) -> u64 {
 }
 
 /// What the file system says about the file of a segment.
-pub(super) fn file(piece: Piece, path: &Path) -> Option<File> {
+pub(super) fn file(segment: Segment, path: &Path) -> Option<File> {
     let about = fs::metadata(path).ok()?;
     let seconds = u64::try_from(about.mtime()).unwrap_or_default();
     let millis = about.mtime_nsec().cast_unsigned() / 1_000_000;
     Some(File {
-        piece,
+        segment,
         bytes: about.len(),
         stamp: stamp(&about),
         stored_ms: seconds.saturating_mul(1_000).saturating_add(millis),
@@ -94,22 +94,22 @@ impl Folder {
         &self,
         held: &Holding<'_>,
         key: &StreamKey,
-        changes: impl IntoIterator<Item = (&'a Piece, Change)>,
+        changes: impl IntoIterator<Item = (&'a Segment, Change)>,
     ) -> io::Result<fs::File> {
         self.note_changed(key);
         let changes: Vec<_> = changes.into_iter().collect();
         let appended = self.append(key, &changes);
-        for (piece, change) in changes {
-            held.note(piece, appended.is_ok().then_some(change));
+        for (segment, change) in changes {
+            held.note(segment, appended.is_ok().then_some(change));
         }
         appended
     }
 
-    fn append(&self, key: &StreamKey, changes: &[(&Piece, Change)]) -> io::Result<fs::File> {
+    fn append(&self, key: &StreamKey, changes: &[(&Segment, Change)]) -> io::Result<fs::File> {
         if self.log() == 0 {
             return Err(io::Error::other("the Raft log is not known yet"));
         }
-        let lines = changes.iter().map(|(piece, it)| it.line(piece));
+        let lines = changes.iter().map(|(segment, it)| it.line(segment));
         let (text, path): (String, _) = (lines.collect(), self.manifest_path(key));
         let open = || fs::File::options().append(true).create(true).open(&path);
         let mut file = open().or_else(|_| fs::create_dir_all(self.own("manifests")).and(open()))?;
@@ -118,8 +118,8 @@ impl Folder {
         let mut cached = self.0.manifests.cached.lock();
         if let Some((_, bytes, manifest)) = cached.iter_mut().find(|it| it.0 == *key) {
             *bytes += text.len() as u64;
-            for (piece, change) in changes {
-                Arc::make_mut(manifest).apply(piece, *change);
+            for (segment, change) in changes {
+                Arc::make_mut(manifest).apply(segment, *change);
             }
         }
         Ok(file)
@@ -140,14 +140,14 @@ impl Folder {
     /// Compares all files of a stream with its manifest.
     pub(super) fn survey_folder(&self, key: &StreamKey) -> io::Result<Vec<Held>> {
         let manifest = self.manifest(key)?;
-        let files = self.list(key, |entry| file(piece(entry)?, &entry.path()))?;
+        let files = self.list(key, |entry| file(segment(entry)?, &entry.path()))?;
         let mut all = manifest.survey(files, node::clock::now_ms());
         let is_gone = |held: &Held| held.condition == Condition::Vanished;
         if manifest.is_bloated() || all.iter().any(is_gone) {
             // This origin may have removed those files since the manifest was read.
             let _held = self.hold(key);
             let manifest = self.manifest(key)?;
-            all.retain(|held| !is_gone(held) || manifest.has(&held.piece));
+            all.retain(|held| !is_gone(held) || manifest.has(&held.segment));
             if manifest.is_bloated() {
                 // The long text is as good.
                 let _ = self.rewrite(key, &manifest);
@@ -165,56 +165,59 @@ impl Folder {
     }
 
     /// Claims segments of the recording, except those of a log that shares the folder.
-    pub fn claim(&self, key: &StreamKey, mut pieces: Vec<Piece>) -> io::Result<()> {
+    pub fn claim(&self, key: &StreamKey, mut segments: Vec<Segment>) -> io::Result<()> {
         self.mark()?;
         let neighbours = self.neighbours();
-        let is_theirs = |it: &Piece| {
+        let is_theirs = |it: &Segment| {
             self.sealed_by(key, it)
                 .is_some_and(|it| neighbours.contains(&it))
         };
         let held = self.hold(key);
-        pieces
+        segments
             .retain(|it| self.file(key, it).exists() && (neighbours.is_empty() || !is_theirs(it)));
-        if pieces.is_empty() {
+        if segments.is_empty() {
             return Ok(());
         }
-        let file = self.note(&held, key, pieces.iter().map(|it| (it, Change::Claimed)))?;
+        let file = self.note(&held, key, segments.iter().map(|it| (it, Change::Claimed)))?;
         drop(held);
         // A deleted segment that has lost its claim would be adopted again.
         file.sync_data()
     }
 
     /// Takes segments that have vanished out of the manifest.
-    pub fn forget(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<()> {
+    pub fn forget(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<()> {
         let held = self.hold(key);
         if !held.is_indexed()
             && !self.of(key).exists()
-            && self.manifest(key)?.count() <= pieces.len()
+            && self.manifest(key)?.count() <= segments.len()
         {
             self.drop_manifest(key);
             return Ok(());
         }
-        let gone = pieces.iter().filter(|it| !self.file(key, it).exists());
+        let gone = segments.iter().filter(|it| !self.file(key, it).exists());
         self.note(&held, key, gone.map(|it| (it, Change::Removed)))
             .map(drop)
     }
 
     /// The log in the seal of a segment.
-    pub(crate) fn sealed_by(&self, key: &StreamKey, piece: &Piece) -> Option<u64> {
-        let (mut file, mut head) = (fs::File::open(self.file(key, piece)).ok()?, [0; HEAD_BYTES]);
+    pub(crate) fn sealed_by(&self, key: &StreamKey, segment: &Segment) -> Option<u64> {
+        let (mut file, mut head) = (
+            fs::File::open(self.file(key, segment)).ok()?,
+            [0; HEAD_BYTES],
+        );
         file.read_exact(&mut head).ok()?;
         Seal::read(&head)?.log_of(key)
     }
 
     /// The file of a segment, verified. A damaged one gives [`io::ErrorKind::InvalidData`], and is marked.
-    pub fn read(&self, key: &StreamKey, piece: &Piece) -> io::Result<Vec<u8>> {
-        let checked = self.check(key, piece, false, || self.checksum(key, piece))?;
+    pub fn read(&self, key: &StreamKey, segment: &Segment) -> io::Result<Vec<u8>> {
+        let checked = self.check(key, segment, false, || self.checksum(key, segment))?;
         let why = match checked.whole {
             Ok((file, _)) => return Ok(file),
             Err(ref why) => why.clone(),
         };
-        if let Some(manifest) = self.cached_manifest(key, piece, |_| false) {
-            let _ = self.record(key, piece, &checked, &manifest);
+        if let Some(manifest) = self.cached_manifest(key, segment, |_| false) {
+            let _ = self.record(key, segment, &checked, &manifest);
         }
         Err(io::Error::new(io::ErrorKind::InvalidData, why))
     }
@@ -223,33 +226,33 @@ impl Folder {
     pub(crate) fn scrub(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         manifest: &Manifest,
     ) -> io::Result<bool> {
-        let checked = match self.check(key, piece, true, || manifest.checksum(piece)) {
+        let checked = match self.check(key, segment, true, || manifest.checksum(segment)) {
             // The next survey says whether it should be there.
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(true),
             checked => checked?,
         };
-        self.record(key, piece, &checked, manifest)?;
+        self.record(key, segment, &checked, manifest)?;
         Ok(checked.whole.is_ok())
     }
 
     /// The checksum that a segment had when it was last whole.
-    pub fn checksum(&self, key: &StreamKey, piece: &Piece) -> Option<u32> {
-        self.cached_manifest(key, piece, |it| it.checksum(piece).is_some())?
-            .checksum(piece)
+    pub fn checksum(&self, key: &StreamKey, segment: &Segment) -> Option<u32> {
+        self.cached_manifest(key, segment, |it| it.checksum(segment).is_some())?
+            .checksum(segment)
     }
 
     /// The manifest that has a segment. That of a short recording is read again if it has grown, unless the one in memory `is_enough`.
     fn cached_manifest(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         is_enough: impl Fn(&Manifest) -> bool,
     ) -> Option<Arc<Manifest>> {
         let page = self.ask(key, Stale::Accept, |index, disk| {
-            index.page(disk, Day::of(piece))
+            index.page(disk, Day::of(segment))
         });
         if let Some(page) = page.ok()? {
             return Some(Arc::new(page.manifest));
@@ -277,12 +280,12 @@ impl Folder {
     fn check(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         bypasses_cache: bool,
         known: impl FnOnce() -> Option<u32>,
     ) -> io::Result<Checked> {
         self.check_spelling(key)?;
-        let path = self.file(key, piece);
+        let path = self.file(key, segment);
         let about = fs::metadata(&path)?;
         let read = || {
             let file = fs::File::open(&path)?;
@@ -296,7 +299,7 @@ impl Folder {
         };
         let of_file = [Errno::IO, Errno::ACCESS, Errno::BADMSG, Errno::ISDIR];
         let whole = match read() {
-            Ok(data) => match seal::verify(piece, &data, known) {
+            Ok(data) => match seal::verify(segment, &data, known) {
                 Ok(checksum) => Ok((data, checksum)),
                 Err(damage) => Err(damage.to_string()),
             },
@@ -312,7 +315,7 @@ impl Folder {
     fn record(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         Checked { stamp, whole }: &Checked,
         manifest: &Manifest,
     ) -> io::Result<()> {
@@ -321,16 +324,16 @@ impl Folder {
             Ok((_, checksum)) => Change::Verified { checksum, stamp },
             Err(_) => Change::Damaged { stamp },
         };
-        if !manifest.is_changed_by(piece, change) {
+        if !manifest.is_changed_by(segment, change) {
             return Ok(());
         }
         if let Err(why) = whole {
-            warn!(stream = %key, %piece, why, "a recording segment is damaged");
+            warn!(stream = %key, %segment, why, "a recording segment is damaged");
         }
         let held = self.hold(key);
-        match fs::metadata(self.file(key, piece)) {
+        match fs::metadata(self.file(key, segment)) {
             Ok(now) if self::stamp(&now) == stamp => {
-                self.note(&held, key, [(piece, change)]).map(drop)
+                self.note(&held, key, [(segment, change)]).map(drop)
             }
             // The file was replaced or removed meanwhile.
             Ok(_) | Err(_) => Ok(()),

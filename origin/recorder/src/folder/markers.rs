@@ -5,7 +5,7 @@ use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
 
 use model::StreamKey;
-use recording::{Evidence, Owner, Piece};
+use recording::{Evidence, Owner, Segment};
 
 use super::Folder;
 
@@ -76,22 +76,22 @@ impl Folder {
     pub(crate) fn evidence(
         &self,
         key: &StreamKey,
-        pieces: Vec<Piece>,
-    ) -> io::Result<Vec<(Piece, Evidence)>> {
-        let days = pieces.iter().map(recording::Day::of).collect();
+        segments: Vec<Segment>,
+    ) -> io::Result<Vec<(Segment, Evidence)>> {
+        let days = segments.iter().map(recording::Day::of).collect();
         let (manifest, neighbours) = (self.manifest_of(key, &days)?, self.neighbours());
         let marked = fs::read_to_string(self.own("logs").join(format!("{:x}", self.log())));
         let marked = marked.ok().and_then(|it| it.lines().next()?.parse().ok());
         let since_ms = marked.or(self.0.marker.lock().claimed_all_ms);
-        let of = |piece: Piece| {
+        let of = |segment: Segment| {
             let evidence = Evidence {
-                owner: Owner::of(self.sealed_by(key, &piece), self.log(), &neighbours),
-                is_claimed: manifest.has(&piece),
+                owner: Owner::of(self.sealed_by(key, &segment), self.log(), &neighbours),
+                is_claimed: manifest.has(&segment),
                 claims_since_ms: since_ms.unwrap_or(u64::MAX),
                 may_be_shared: false,
             };
-            (piece, evidence)
+            (segment, evidence)
         };
-        Ok(pieces.into_iter().map(of).collect())
+        Ok(segments.into_iter().map(of).collect())
     }
 }

@@ -9,24 +9,24 @@ use std::time::UNIX_EPOCH;
 
 use model::StreamKey;
 use model::date::SET_SINCE_MS;
-use recording::Piece;
+use recording::Segment;
 
 use super::Folder;
 use crate::TRASHED;
 
 impl Folder {
     /// Moves segments to the trash, or removes them if there is none or space is short. Returns how many were there.
-    pub(crate) fn discard(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<u64> {
+    pub(crate) fn discard(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<u64> {
         if self.0.settings.keep_trash.is_zero() || self.is_short_of_space() {
-            return self.remove(key, pieces);
+            return self.remove(key, segments);
         }
         let batch = node::clock::since_1970().as_secs().to_string();
         let trash = self.own("trash").join(batch).join(key.to_string());
-        if !pieces.is_empty() {
+        if !segments.is_empty() {
             fs::create_dir_all(&trash)?;
         }
-        let moved = self.take_out(key, pieces, |piece, path| {
-            let to = trash.join(format!("{piece}{TRASHED}"));
+        let moved = self.take_out(key, segments, |segment, path| {
+            let to = trash.join(format!("{segment}{TRASHED}"));
             match fs::rename(path, &to) {
                 Err(error) if error.kind() == io::ErrorKind::CrossesDevices => {
                     let moved = fs::copy(path, &to).and_then(|_| fs::remove_file(path));
@@ -44,14 +44,14 @@ impl Folder {
     }
 
     /// Gives the files of segments the present time, from which retention counts their age.
-    pub(crate) fn redate(&self, key: &StreamKey, pieces: &[Piece]) -> io::Result<()> {
-        for piece in pieces {
+    pub(crate) fn redate(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<()> {
+        for segment in segments {
             let held = self.hold(key);
-            match fs::File::open(self.file(key, piece)) {
+            match fs::File::open(self.file(key, segment)) {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
                 file => file?.set_modified(UNIX_EPOCH + node::clock::since_1970())?,
             }
-            held.note(piece, None);
+            held.note(segment, None);
             self.note_changed(key);
         }
         Ok(())
@@ -144,16 +144,16 @@ mod tests {
 
     use super::*;
 
-    fn with_segment(root: &Path) -> (Folder, StreamKey, Piece) {
+    fn with_segment(root: &Path) -> (Folder, StreamKey, Segment) {
         let settings = Record {
             keep_free: 0,
             ..Record::default()
         };
         let folder = Folder::new(root.to_owned(), settings);
         let key = crate::stream_named("live/a").unwrap();
-        let piece = "1766000000000-7-0-1-0-1-0-1a.flv".parse().unwrap();
-        folder.put(&key, &piece, &["x".into()], None).unwrap();
-        (folder, key, piece)
+        let segment = "1766000000000-7-0-1-0-1-0-1a.flv".parse().unwrap();
+        folder.put(&key, &segment, &["x".into()], None).unwrap();
+        (folder, key, segment)
     }
 
     #[test]
@@ -164,7 +164,7 @@ mod tests {
         set_capabilities(None, own).unwrap();
         for other_disk in [None, Some(tempfile::tempdir_in("/dev/shm").unwrap())] {
             let root = tempfile::tempdir().unwrap();
-            let (folder, key, piece) = with_segment(root.path());
+            let (folder, key, segment) = with_segment(root.path());
             if let Some(disk) = &other_disk {
                 fs::create_dir_all(folder.own("")).unwrap();
                 symlink(disk, folder.own("trash")).unwrap();
@@ -172,10 +172,10 @@ mod tests {
             let set_mode =
                 |mode| fs::set_permissions(folder.of(&key), fs::Permissions::from_mode(mode));
             set_mode(0o500).unwrap();
-            assert!(folder.discard(&key, &[piece]).is_err());
+            assert!(folder.discard(&key, &[segment]).is_err());
             assert_eq!(folder.batches(), []);
             set_mode(0o700).unwrap();
-            assert_eq!(folder.discard(&key, &[piece]).unwrap(), 1);
+            assert_eq!(folder.discard(&key, &[segment]).unwrap(), 1);
             assert_eq!(size(&folder.own("trash")), 1);
         }
     }
@@ -183,8 +183,8 @@ mod tests {
     #[test]
     fn the_trash_of_an_unset_clock_is_kept_for_its_whole_time_after_the_correction() {
         let root = tempfile::tempdir().unwrap();
-        let (folder, key, piece) = with_segment(root.path());
-        folder.discard(&key, &[piece]).unwrap();
+        let (folder, key, segment) = with_segment(root.path());
+        folder.discard(&key, &[segment]).unwrap();
         fs::rename(&folder.batches()[0].1, folder.own("trash").join("90")).unwrap();
         folder
             .empty_trash(node::clock::now_ms() - 60_000, None)

@@ -5,7 +5,7 @@ use std::time::Duration;
 use model::StreamKey;
 use recording::presence::{Expired, Losses};
 use recording::repair::pass::{Before, Listing};
-use recording::{ImportRefusal, ImportStep, Piece};
+use recording::{ImportRefusal, ImportStep, Segment};
 use settings::{Draft, Refusal};
 use tonic::Status;
 use tracing::info;
@@ -47,7 +47,7 @@ impl Repair {
         let gathered =
             tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
         let gathered = gathered.ok().and_then(Result::ok);
-        let pieces = || gathered.iter().flat_map(Listing::pieces);
+        let segments = || gathered.iter().flat_map(Listing::segments);
         let is_all = gathered.as_ref().is_some_and(Listing::has_all_folders);
         if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
             let why = "the object store does not answer, and may have this recording: try again";
@@ -65,7 +65,7 @@ impl Repair {
         {
             Some(carrier) => {
                 Elsewhere::new(setup.raft.clone())
-                    .open_piece(carrier.as_str(), key)
+                    .open_segment(carrier.as_str(), key)
                     .await?
             }
             None => None,
@@ -83,7 +83,7 @@ impl Repair {
             if segments > 0 || !is_all {
                 let open = open.filter(|open| Some(open.epoch) == row.live);
                 let open = open.map_or(0..0, |open| open.first..open.next);
-                row.catalog.adopt(pieces(), false);
+                row.catalog.adopt(segments(), false);
                 row.catalog.delete(row.live, open, node::clock::now_ms());
             }
             settings::broadcast::note_erased(draft, key, row.live, node::clock::now_ms());
@@ -103,7 +103,7 @@ impl Repair {
     pub async fn import(
         &self,
         key: &StreamKey,
-        piece: &Piece,
+        segment: &Segment,
         step: ImportStep,
     ) -> Result<(), Status> {
         let note = async |has_replaced| {
@@ -118,19 +118,19 @@ impl Repair {
             }
         };
         note(false).await?;
-        self.change_import(key, |row| row.catalog.import(piece, step, row.live))
+        self.change_import(key, |row| row.catalog.import(segment, step, row.live))
             .await?;
         note(step != ImportStep::Unmarked).await
     }
 
     /// Refuses a client's segment of a publish if the segment would replace the recording.
-    pub async fn admit(&self, key: &StreamKey, piece: &Piece) -> Result<(), Status> {
-        self.change_import(key, |row| row.catalog.admit(piece, row.live))
+    pub async fn admit(&self, key: &StreamKey, segment: &Segment) -> Result<(), Status> {
+        self.change_import(key, |row| row.catalog.admit(segment, row.live))
             .await
     }
 
     /// The last segment of an import is stored.
-    pub async fn finish_import(&self, key: &StreamKey, last: &Piece) -> Result<(), Status> {
+    pub async fn finish_import(&self, key: &StreamKey, last: &Segment) -> Result<(), Status> {
         self.change_import(key, |row| row.catalog.finish_import(last))
             .await
     }

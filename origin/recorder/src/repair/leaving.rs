@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fabric::pieces::MOVING;
+use fabric::segments::MOVING;
 use fabric::v1::Evacuated;
 use futures_util::future::join_all;
 use recording::repair::Pass;
@@ -107,7 +107,7 @@ impl Repair {
             };
             let mut gathered = self.gather(&key, &row, Before::Nothing).await?;
             gathered.leave_out(&Vec::from_iter(origins.iter().map(|it| it.node.0.get())));
-            let found_ms = Timeline::of(&row.catalog, gathered.pieces()).duration_ms();
+            let found_ms = Timeline::of(&row.catalog, gathered.segments()).duration_ms();
             if row
                 .catalog
                 .recording

@@ -9,7 +9,7 @@ use node::clock::now_ms;
 use recording::presence::{Expected, Expired, Losses};
 use recording::repair::Schedule;
 use recording::repair::pass::Work;
-use recording::{Piece, Recording, retention};
+use recording::{Recording, Segment, retention};
 use tonic::Status;
 use tracing::{debug, info, warn};
 
@@ -117,11 +117,11 @@ impl Repair {
     }
 
     /// Retention is about to remove these segments. Without a majority, the Raft log learns of that later.
-    pub(super) async fn note_expiry(&self, key: &StreamKey, pieces: &[Piece]) {
+    pub(super) async fn note_expiry(&self, key: &StreamKey, segments: &[Segment]) {
         let is_only = {
             let unwritten = &mut self.0.findings.lock().unwritten_expiries;
             let known = unwritten.entry(key.clone()).or_default();
-            *known = Expired::of(pieces).max(*known);
+            *known = Expired::of(segments).max(*known);
             unwritten.len() == 1
         };
         // Otherwise an earlier write has failed, and each stream would wait for the timeout.

@@ -10,7 +10,7 @@ use node::task::{Boxed, boxed};
 use recording::manifest::Held;
 use recording::repair::pass::{self, Before, Event, Extent, Listing, Place, Row, Tally, Work};
 use recording::repair::{Fault, Pass};
-use recording::{Catalog, Folds, Piece};
+use recording::{Catalog, Folds, Segment};
 use tonic::Status;
 use tracing::info;
 
@@ -200,9 +200,9 @@ impl Repair {
 
     /// An origin that has just returned may send a copy before it learns of the deletion. Without this call, that copy would stay
     /// until the next rescan.
-    pub async fn tidy_if_deleted(&self, key: &StreamKey, piece: Piece) {
+    pub async fn tidy_if_deleted(&self, key: &StreamKey, segment: Segment) {
         if let Ok(Some(row)) = catalog::read(&self.0.setup.raft, key).await
-            && !row.catalog.garbage([piece]).is_empty()
+            && !row.catalog.garbage([segment]).is_empty()
         {
             self.change(|it| it.queue(key, Work::Tidy));
         }

@@ -8,7 +8,7 @@ use fabric::v1::{Copies, StoreHealth};
 use model::StreamKey;
 use problems::recording::CopiesWatch;
 use problems::{Code, Inspection, Subject};
-use recording::Piece;
+use recording::Segment;
 use recording::manifest::{Condition, Held};
 use recording::presence::{Expired, Missing};
 use recording::repair::pass::Place;
@@ -30,7 +30,7 @@ const RANGES_MAX: usize = 4;
 #[derive(Default)]
 pub(super) struct Findings {
     copies: CopiesWatch,
-    damaged_objects: BTreeMap<StreamKey, (Instant, Vec<Piece>)>,
+    damaged_objects: BTreeMap<StreamKey, (Instant, Vec<Segment>)>,
     vanished: BTreeMap<StreamKey, (Instant, Loss)>,
     /// The media that is in no store, while this origin leads.
     pub(super) missing: Vec<(StreamKey, Missing)>,
@@ -51,15 +51,15 @@ struct Loss {
 }
 
 impl Loss {
-    /// `pieces` are in order. `None` if there is none.
-    fn of(pieces: &[Piece]) -> Option<Self> {
+    /// `segments` are in order. `None` if there is none.
+    fn of(segments: &[Segment]) -> Option<Self> {
         // The limit is the last second of the year 9999.
         let time = |ms: u64| {
             humantime::format_rfc3339_seconds(
                 UNIX_EPOCH + Duration::from_secs((ms / 1_000).min(253_402_300_799)),
             )
         };
-        let runs = pieces.chunk_by(|one, next| one.epoch == next.epoch && one.next >= next.first);
+        let runs = segments.chunk_by(|one, next| one.epoch == next.epoch && one.next >= next.first);
         let mut ranges: Vec<String> = runs
             .take(RANGES_MAX + 1)
             .map(|run| {
@@ -83,9 +83,9 @@ impl Loss {
             text: format!(
                 "{}. The first file is {}",
                 ranges.join(", "),
-                pieces.first()?
+                segments.first()?
             ),
-            segments: pieces.len() as u64,
+            segments: segments.len() as u64,
         })
     }
 }
@@ -94,7 +94,7 @@ impl Findings {
     /// The repair forgets a lost segment that has vanished, so only this remembers it.
     pub(super) fn note_vanished(&mut self, key: &StreamKey, lost: &[Held]) {
         let vanished = lost.iter().filter(|it| it.condition == Condition::Vanished);
-        if let Some(loss) = Loss::of(&vanished.map(|it| it.piece).collect::<Vec<_>>()) {
+        if let Some(loss) = Loss::of(&vanished.map(|it| it.segment).collect::<Vec<_>>()) {
             warn!(stream = %key, segments = loss.segments, when = loss.text, "recording segments have vanished");
             self.vanished.insert(key.clone(), (Instant::now(), loss));
         }
@@ -112,7 +112,7 @@ impl Findings {
         let objects =
             objects.filter_map(|(key, it)| Some((key, Loss::of(&it.1)?, "the object store")));
         let files = schedule.damaged().iter();
-        let files = files.filter_map(|(key, pieces)| Some((key, Loss::of(pieces)?, folder)));
+        let files = files.filter_map(|(key, segments)| Some((key, Loss::of(segments)?, folder)));
         for (key, Loss { segments, text }, place) in files.chain(objects).take(SHOWN_MAX) {
             let cause = format!(
                 "{segments} of its segments in {place} are damaged, and there is no good copy: {text}."
@@ -165,15 +165,15 @@ impl Findings {
 
 impl Repair {
     /// A segment in the object store has failed its verification.
-    pub(crate) fn note_damaged_object(&self, key: &StreamKey, piece: Piece) {
+    pub(crate) fn note_damaged_object(&self, key: &StreamKey, segment: Segment) {
         let objects = &mut self.0.findings.lock().damaged_objects;
         if objects.len() < SHOWN_MAX || objects.contains_key(key) {
-            let (seen, pieces) = objects
+            let (seen, segments) = objects
                 .entry(key.clone())
                 .or_insert_with(|| (Instant::now(), Vec::new()));
             *seen = Instant::now();
-            if let Err(index) = pieces.binary_search(&piece) {
-                pieces.insert(index, piece);
+            if let Err(index) = segments.binary_search(&segment) {
+                segments.insert(index, segment);
             }
         }
     }

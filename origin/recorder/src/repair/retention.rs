@@ -10,7 +10,7 @@ use recording::repair::expiry::{self, Answer, Expiry, Step, Stream};
 use recording::repair::schedule::sweep::Depth;
 use recording::repair::{Fault, Schedule};
 use recording::sessions::Decisions;
-use recording::{Day, Piece, retention};
+use recording::{Day, Segment, retention};
 use settings::channel::Channel;
 use tonic::Status;
 use tracing::{debug, info};
@@ -116,14 +116,15 @@ impl Repair {
                 let held = self.with_folder(move |it| oldest(it, &key, &decisions));
                 return held.await.map(Answer::Survey);
             }
-            Step::Redate(key, pieces) => {
-                self.with_folder(move |it| it.redate(&key, &pieces)).await?;
+            Step::Redate(key, segments) => {
+                self.with_folder(move |it| it.redate(&key, &segments))
+                    .await?;
             }
-            Step::Remove(key, pieces) => {
-                *removed += self.expire(key, pieces, Folder::remove).await?;
+            Step::Remove(key, segments) => {
+                *removed += self.expire(key, segments, Folder::remove).await?;
             }
-            Step::Discard(key, pieces) => {
-                *removed += self.expire(key, pieces, Folder::discard).await?;
+            Step::Discard(key, segments) => {
+                *removed += self.expire(key, segments, Folder::discard).await?;
             }
             Step::EmptyTrash { before_ms, room } => {
                 self.with_folder(move |it| it.empty_trash(before_ms, room))
@@ -137,12 +138,14 @@ impl Repair {
     async fn expire(
         &self,
         key: StreamKey,
-        pieces: Vec<Piece>,
-        remove: fn(&Folder, &StreamKey, &[Piece]) -> io::Result<u64>,
+        segments: Vec<Segment>,
+        remove: fn(&Folder, &StreamKey, &[Segment]) -> io::Result<u64>,
     ) -> Result<u64, Status> {
-        self.note_expiry(&key, &pieces).await;
+        self.note_expiry(&key, &segments).await;
         let own = key.clone();
-        let removed = self.with_folder(move |it| remove(it, &own, &pieces)).await;
+        let removed = self
+            .with_folder(move |it| remove(it, &own, &segments))
+            .await;
         self.check(&key);
         removed
     }
@@ -210,7 +213,8 @@ fn by_age(folder: &Folder, key: &StreamKey) -> io::Result<Vec<(Day, Summary)>> {
 fn oldest(folder: &Folder, key: &StreamKey, decisions: &Decisions) -> io::Result<Vec<Held>> {
     let mut held = Vec::new();
     if folder.is_long(key) {
-        let may_expire = |it: &Summary| !it.outline.pieces.iter().all(|it| decisions.is_orphan(it));
+        let may_expire =
+            |it: &Summary| !it.outline.segments.iter().all(|it| decisions.is_orphan(it));
         let days = by_age(folder, key)?
             .into_iter()
             .filter(|it| may_expire(&it.1));
@@ -220,7 +224,7 @@ fn oldest(folder: &Folder, key: &StreamKey, decisions: &Decisions) -> io::Result
     } else {
         held = folder.recall(key, &(0..u64::MAX))?;
     }
-    held.retain(|it| !decisions.is_orphan(&it.piece));
+    held.retain(|it| !decisions.is_orphan(&it.segment));
     Ok(held)
 }
 

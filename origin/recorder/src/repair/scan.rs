@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use ledger::tables::Schema;
 use model::StreamKey;
-use recording::Piece;
+use recording::Segment;
 use recording::repair::Pass;
 use tonic::Status;
 use tracing::{info, warn};
@@ -121,8 +121,8 @@ impl Repair {
         let (mut scan, mut count) = (Scan::default(), 0);
         while let Some(found) = bucket.scan(&mut scan).await.map_err(bucket_error)? {
             for batch in found.chunks(WRITES) {
-                let take_over = |(key, pieces): &(StreamKey, Vec<Piece>)| {
-                    self.drive(Pass::take_over(self.pass_setup(key), pieces.clone()))
+                let take_over = |(key, segments): &(StreamKey, Vec<Segment>)| {
+                    self.drive(Pass::take_over(self.pass_setup(key), segments.clone()))
                 };
                 let passes: Vec<_> = batch.iter().map(take_over).collect();
                 join_all(passes)

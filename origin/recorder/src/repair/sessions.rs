@@ -8,7 +8,7 @@ use model::{LogIndex, StreamKey};
 use node::clock::now_ms;
 use recording::repair::pass::Before;
 use recording::sessions::{Grouping, Inventory, Marks, NoSession, Selector};
-use recording::{Piece, Timeline};
+use recording::{Segment, Timeline};
 use settings::Draft;
 use tonic::Status;
 use tracing::info;
@@ -48,7 +48,7 @@ impl Repair {
         let gathered = gathered.map_err(|_| incomplete())??;
         gathered.uploaded.as_ref().ok_or_else(incomplete)?;
         let is_all = gathered.has_all_folders();
-        let pieces: Vec<Piece> = gathered.pieces().collect();
+        let segments: Vec<Segment> = gathered.segments().collect();
 
         // The row must know what this session has replaced, or that would return.
         catalog::note_start(raft).await?;
@@ -78,7 +78,7 @@ impl Repair {
         let (listed, is_migrated) = (&row.catalog.recording, raft.is_migrated());
         let broadcast = session.to_row(&grouping.decisions, &timeline, listed);
         let stored = is_all.then_some(Inventory {
-            pieces: &pieces,
+            segments: &segments,
             newest: before.catalog.last,
         });
         let delete = &mut |row: &mut Row, draft: &mut Draft<'_>| {
@@ -92,7 +92,8 @@ impl Repair {
                 draft.put(&name, Some(&marks));
             }
             row.catalog.decisions = settings::broadcast::decisions(draft.peek(), key).0.into();
-            row.catalog.note_deleted(pieces.iter().copied(), is_listed);
+            row.catalog
+                .note_deleted(segments.iter().copied(), is_listed);
             Ok(())
         };
         catalog::transact(raft, key, delete).await?;

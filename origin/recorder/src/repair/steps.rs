@@ -5,14 +5,14 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fabric::v1::PieceQuery;
+use fabric::v1::SegmentQuery;
 use fabric::v1::inventory_query::Before as Asked;
-use fabric::v1::piece_query::Purpose;
+use fabric::v1::segment_query::Purpose;
 use futures_util::future::join_all;
 use model::StreamKey;
 use recording::manifest::{Held, Manifest};
 use recording::repair::pass::{Answer, Before, Extent, Place, Step, outlined};
-use recording::{Folds, Owner, Piece, Recording, seal};
+use recording::{Folds, Owner, Recording, Segment, seal};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tonic::Status;
 use tracing::debug;
@@ -98,37 +98,41 @@ impl<'a> Steps<'a> {
             }
             Step::Survey => self.survey().await.map(Answer::Survey),
             Step::List(Place::Folder) => {
-                let listed = self.in_folder(move |it, key| it.pieces(key, &walls));
+                let listed = self.in_folder(move |it, key| it.segments(key, &walls));
                 listed.await.map(Answer::Listed)
             }
             Step::List(Place::Bucket) => {
                 let listed = self.bucket()?.list(key, Some(row), Age::Now).await;
                 match listed.problem {
                     Some(problem) => Err(Status::unavailable(problem.to_string())),
-                    None => Ok(Answer::Listed(listed.pieces.pieces(&walls, usize::MAX))),
+                    None => Ok(Answer::Listed(listed.segments.segments(&walls, usize::MAX))),
                 }
             }
-            Step::ReadOwner(place, piece) => self.read_owner(place, piece).await,
-            Step::ClaimFiles(pieces) => {
+            Step::ReadOwner(place, segment) => self.read_owner(place, segment).await,
+            Step::ClaimFiles(segments) => {
                 let claimed = self.in_folder(move |it, key| {
-                    it.claim(key, pieces).and_then(|()| it.recall(key, &walls))
+                    it.claim(key, segments)
+                        .and_then(|()| it.recall(key, &walls))
                 });
                 claimed.await.map(Answer::Survey)
             }
-            Step::ClaimObjects(pieces) => {
-                let claimed = self.bucket()?.claim(key, setup.folder.log(), &pieces).await;
+            Step::ClaimObjects(segments) => {
+                let claimed = self
+                    .bucket()?
+                    .claim(key, setup.folder.log(), &segments)
+                    .await;
                 claimed.map(done).map_err(bucket_error)
             }
-            Step::Index(pieces) => {
-                let indexed = self.bucket()?.index(key, row, &pieces).await;
+            Step::Index(segments) => {
+                let indexed = self.bucket()?.index(key, row, &segments).await;
                 indexed.map(done).map_err(bucket_error)
             }
-            Step::Forget(pieces) => self
-                .in_folder(move |it, key| it.forget(key, &pieces))
+            Step::Forget(segments) => self
+                .in_folder(move |it, key| it.forget(key, &segments))
                 .await
                 .map(done),
             Step::Fetch(held, from) => self.fetch(held, self.peer(from)?).await.map(done),
-            Step::ReadFile(piece) => self.read_file(piece).await.map(Answer::File),
+            Step::ReadFile(segment) => self.read_file(segment).await.map(Answer::File),
             Step::Send(held, to, file) => self.send(held, self.peer(to)?, file).await.map(done),
             Step::LockBucket => {
                 self.bucket_lock = Some(self.bucket_mutex().lock_owned().await);
@@ -142,22 +146,24 @@ impl<'a> Steps<'a> {
                 self.logs = self.repair.bucket_logs(self.bucket()?).await?;
                 Ok(Answer::Neighbours(self.logs.neighbours.clone()))
             }
-            Step::ReadEvidence(Place::Folder, pieces) => self
-                .in_folder(|it, key| it.evidence(key, pieces))
+            Step::ReadEvidence(Place::Folder, segments) => self
+                .in_folder(|it, key| it.evidence(key, segments))
                 .await
                 .map(Answer::Evidence),
-            Step::ReadEvidence(Place::Bucket, pieces) => {
-                let proof = self.bucket()?.proof(key, &self.logs, pieces).await;
+            Step::ReadEvidence(Place::Bucket, segments) => {
+                let proof = self.bucket()?.proof(key, &self.logs, segments).await;
                 let proof = self.proof.insert(proof.map_err(bucket_error)?);
                 Ok(Answer::Evidence(std::mem::take(&mut proof.evidence)))
             }
-            Step::Discard(place, pieces) => self.discard(place, pieces).await.map(Answer::Removed),
+            Step::Discard(place, segments) => {
+                self.discard(place, segments).await.map(Answer::Removed)
+            }
             Step::ReleaseClaims { removed, remaining } => {
                 let proof = self.proof.take().ok_or_else(|| unknown("claims"))?;
                 let released = self.bucket()?.release(proof, &removed, &remaining).await;
                 released.map(done).map_err(bucket_error)
             }
-            Step::Verify(piece) => self.verify(piece).await,
+            Step::Verify(segment) => self.verify(segment).await,
             Step::Pause(time) => {
                 self.owed_pause += time;
                 if self.owed_pause >= PAUSE_MIN {
@@ -175,7 +181,7 @@ impl<'a> Steps<'a> {
         }
         let (outline, damaged) = self.in_folder(Folder::outline).await?;
         self.folds = outline.folds;
-        Ok(outlined(outline.pieces, &damaged))
+        Ok(outlined(outline.segments, &damaged))
     }
 
     async fn list_folders(&mut self, before: Before) -> Result<Answer, Status> {
@@ -205,14 +211,14 @@ impl<'a> Steps<'a> {
         Ok(Answer::Folders { others, own })
     }
 
-    async fn read_owner(&self, place: Place, piece: Piece) -> Result<Answer, Status> {
+    async fn read_owner(&self, place: Place, segment: Segment) -> Result<Answer, Status> {
         let sealed = match place {
             Place::Folder => {
-                self.in_folder(move |it, key| Ok(it.sealed_by(key, &piece)))
+                self.in_folder(move |it, key| Ok(it.sealed_by(key, &segment)))
                     .await?
             }
             Place::Bucket => {
-                let sealed = self.bucket()?.sealed_by(&self.key, &piece).await;
+                let sealed = self.bucket()?.sealed_by(&self.key, &segment).await;
                 sealed.map_err(bucket_error)?
             }
         };
@@ -222,26 +228,26 @@ impl<'a> Steps<'a> {
 
     /// A copy that fails is no fault of this folder: the other origin's file may be the bad one.
     async fn fetch(&self, held: Held, from: &Peer) -> Result<(), Status> {
-        let (key, piece) = (self.key.clone(), held.piece);
-        let file = from.read(&key, &piece).await?;
+        let (key, segment) = (self.key.clone(), held.segment);
+        let file = from.read(&key, &segment).await?;
         let stored = self.repair.0.setup.folder.in_thread(move |folder| {
-            let checksum = seal::verify(&piece, &file, || folder.checksum(&key, &piece));
+            let checksum = seal::verify(&segment, &file, || folder.checksum(&key, &segment));
             let vouched = Vouched {
                 checksum: checksum.map_err(io::Error::other)?,
-                stored_ms: Some(held.stored_ms.max(piece.wall_ms)),
+                stored_ms: Some(held.stored_ms.max(segment.wall_ms)),
             };
-            folder.put(&key, &piece, &[file], Some(vouched))
+            folder.put(&key, &segment, &[file], Some(vouched))
         });
         stored.await.map_err(|error| {
-            debug!(origin = from.name, %error, %piece, "no copy from there");
+            debug!(origin = from.name, %error, %segment, "no copy from there");
             Status::unavailable(error.to_string())
         })
     }
 
     /// A file that is gone is no fault of the folder: it may just have been removed.
-    async fn read_file(&self, piece: Piece) -> Result<Option<Bytes>, Status> {
+    async fn read_file(&self, segment: Segment) -> Result<Option<Bytes>, Status> {
         let (folder, key) = (&self.repair.0.setup.folder, self.key.clone());
-        match folder.in_thread(move |it| it.read(&key, &piece)).await {
+        match folder.in_thread(move |it| it.read(&key, &segment)).await {
             Ok(file) => Ok(Some(file.into())),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
             Err(error) => Err(Status::unavailable(error.to_string())),
@@ -249,31 +255,33 @@ impl<'a> Steps<'a> {
     }
 
     async fn send(&self, held: Held, to: &Peer, file: Bytes) -> Result<(), Status> {
-        let details = PieceQuery {
+        let details = SegmentQuery {
             stored_ms: held.stored_ms,
             ..Purpose::Repair.into()
         };
-        let (piece, data) = (held.piece, [file]);
-        let stored = to.store((&self.key, &piece), &data, details).await;
+        let (segment, data) = (held.segment, [file]);
+        let stored = to.store((&self.key, &segment), &data, details).await;
         stored.inspect_err(
-            |why| debug!(origin = to.name, why = why.message(), %piece, "no copy there"),
+            |why| debug!(origin = to.name, why = why.message(), %segment, "no copy there"),
         )
     }
 
-    async fn discard(&self, place: Place, pieces: Vec<Piece>) -> Result<u64, Status> {
+    async fn discard(&self, place: Place, segments: Vec<Segment>) -> Result<u64, Status> {
         if place == Place::Folder {
             return self
-                .in_folder(move |it, key| it.discard(key, &pieces))
+                .in_folder(move |it, key| it.discard(key, &segments))
                 .await;
         }
         let removed = match self.repair.0.setup.settings.keep_trash.is_zero() {
-            true => self.bucket()?.remove(&self.key, &pieces).await,
-            false => self.bucket()?.discard(&self.key, &pieces).await,
+            true => self.bucket()?.remove(&self.key, &segments).await,
+            false => self.bucket()?.discard(&self.key, &segments).await,
         };
-        removed.map(|()| pieces.len() as u64).map_err(bucket_error)
+        removed
+            .map(|()| segments.len() as u64)
+            .map_err(bucket_error)
     }
 
-    async fn verify(&mut self, piece: Piece) -> Result<Answer, Status> {
+    async fn verify(&mut self, segment: Segment) -> Result<Answer, Status> {
         let manifest = match self.manifest.clone() {
             Some(manifest) => manifest,
             None => Arc::new(match self.extent {
@@ -287,7 +295,7 @@ impl<'a> Steps<'a> {
         self.manifest = Some(manifest.clone());
         let began = Instant::now();
         let is_whole = self
-            .in_folder(move |it, key| it.scrub(key, &piece, &manifest))
+            .in_folder(move |it, key| it.scrub(key, &segment, &manifest))
             .await?;
         let took = began.elapsed();
         Ok(Answer::Verified { is_whole, took })

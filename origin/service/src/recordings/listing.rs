@@ -7,14 +7,14 @@ use fabric::limits::RECORDING_NAMES_MAX;
 use fabric::v1::{CatalogRow, RecordingList, RecordingQuery, RecordingSummary};
 use ledger::tables::Schema as _;
 use model::StreamKey;
-use recording::{Outline, Piece, Recording, packed};
+use recording::{Outline, Recording, Segment, packed};
 use tokio::time::Instant;
 use tonic::Status;
 
 use super::{Service, refusal};
 use origin_raft::not_enabled;
 use origin_recorder::catalog::{self, Row};
-use origin_recorder::films::Found;
+use origin_recorder::vod_files::Found;
 use origin_recorder::{Age, Problem, Recorder, Wanted, stream_named};
 
 /// How long an answer waits for the object store. Edges wait for 2 s, and ask again.
@@ -27,11 +27,11 @@ const LOG_TIMEOUT: Duration = Duration::from_millis(300);
 const SCAN_TIMEOUT: Duration = Duration::from_secs(2);
 const SCAN_AGAIN: Duration = Duration::from_millis(50);
 
-/// How often the recorder is asked for the newest piece, and how long it has each time.
+/// How often the recorder is asked for the newest segment, and how long it has each time.
 const NEWEST_ATTEMPTS: usize = 10;
 const NEWEST_AGAIN: Duration = Duration::from_millis(10);
 
-/// How long an answer waits for the last pieces of a recording that has ended.
+/// How long an answer waits for the last segments of a recording that has ended.
 const FINISH_TIMEOUT: Duration = Duration::from_millis(400);
 
 /// Packed names in one message: about 250 kB, and 1.5 MB at most.
@@ -89,9 +89,9 @@ impl Service {
             let listed = bucket
                 .list(key, recording, Age::Recent(STORE_TIMEOUT))
                 .await;
-            let (all, asked) = (listed.pieces.clone(), wanted.clone());
+            let (all, asked) = (listed.segments.clone(), wanted.clone());
             outline.add(&self.with_files(move |_| Ok(asked.of_list(&all))).await?);
-            let first = listed.pieces.first();
+            let first = listed.segments.first();
             oldest = oldest.into_iter().chain(first).min();
             match listed.problem.filter(|_| may_be_stored) {
                 Some(Problem::Slow) => head.store_is_slow = true,
@@ -111,22 +111,22 @@ impl Service {
             // An operator has put files there, or has removed some.
             self.recorder.repair().check(key);
         }
-        if let Some(films) = self.recorder.films() {
-            match films.find(key).await {
-                Found::Film(film) => {
+        if let Some(vod_files) = self.recorder.vod_files() {
+            match vod_files.find(key).await {
+                Found::VodFile(vod) => {
                     head.is_file = true;
-                    oldest = oldest.into_iter().chain(film.pieces().next()).min();
-                    let pieces = film
-                        .pieces()
+                    oldest = oldest.into_iter().chain(vod.segments().next()).min();
+                    let segments = vod
+                        .segments()
                         .filter(|it| wanted.walls.contains(&it.wall_ms));
-                    outline.pieces.extend(pieces);
+                    outline.segments.extend(segments);
                 }
                 Found::Unplayable(why) => head.unplayable = why.to_string(),
                 Found::Preparing => head.preparing = true,
                 Found::Nothing => {}
             }
         }
-        head.oldest_ms = oldest.map_or(0, |piece| piece.wall_ms);
+        head.oldest_ms = oldest.map_or(0, |segment| segment.wall_ms);
         let carried = self.hub.publication(key).map(|(_, epoch)| epoch);
         let mut lists = in_messages(&head, &outline, query.packed);
         lists[0].sessions = sessions();
@@ -147,7 +147,7 @@ impl Service {
         Ok(lists)
     }
 
-    /// Waits until the last pieces of a recording are written; false if they are not in time. Edges would take a list without
+    /// Waits until the last segments of a recording are written; false if they are not in time. Edges would take a list without
     /// them for the whole recording.
     async fn until_finished(&self, key: &StreamKey) -> bool {
         let until = Instant::now() + FINISH_TIMEOUT;
@@ -160,8 +160,8 @@ impl Service {
         true
     }
 
-    /// What there is of the piece that is being made. The recorder prepares it for whoever asks first.
-    async fn newest(&self, key: &StreamKey) -> Option<Piece> {
+    /// What there is of the segment that is being made. The recorder prepares it for whoever asks first.
+    async fn newest(&self, key: &StreamKey) -> Option<Segment> {
         for _ in 0..NEWEST_ATTEMPTS {
             if !self.recorder.records(key) {
                 return None;
@@ -246,20 +246,20 @@ pub(super) fn in_messages(
     outline: &Outline,
     is_packed: bool,
 ) -> Vec<RecordingList> {
-    let message = |some: &[Piece]| {
+    let message = |some: &[Segment]| {
         let mut list = head.clone();
         match is_packed {
             true => {
                 (list.packed, list.folds) = (packed::pack(some).into(), outline.folds_among(some));
             }
-            false => list.pieces = some.iter().map(Piece::to_string).collect(),
+            false => list.segments = some.iter().map(Segment::to_string).collect(),
         }
         list
     };
-    let pieces = &*outline.pieces;
-    match (pieces, is_packed) {
+    let segments = &*outline.segments;
+    match (segments, is_packed) {
         ([], _) => vec![message(&[])],
-        (_, true) => pieces.chunks(PACKED_MAX).map(message).collect(),
-        (_, false) => pieces.chunks(RECORDING_NAMES_MAX).map(message).collect(),
+        (_, true) => segments.chunks(PACKED_MAX).map(message).collect(),
+        (_, false) => segments.chunks(RECORDING_NAMES_MAX).map(message).collect(),
     }
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use messages::v1::{RecordingList, RecordingQuery};
 use model::StreamKey;
-use recording::{Piece, packed};
+use recording::{Segment, packed};
 
 use crate::response::{ApplicationFile, ApplicationFiles, Paging, StoredSegments, StoredStreams};
 use crate::{Page, owned, recordings};
@@ -52,16 +52,16 @@ pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Stor
     let mut catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
     catalog.decisions = crate::sessions::Reports::of(lists).grouping.decisions;
     let recorded = catalog.recording.summary().map(|it| it.epoch);
-    let mut first: BTreeMap<String, Piece> = BTreeMap::new();
+    let mut first: BTreeMap<String, Segment> = BTreeMap::new();
     for list in lists {
         // A VOD file of the same name is listed like an import.
-        let is_vod = |it: &Piece| list.is_file && it.is_imported() && Some(it.epoch) != recorded;
-        for piece in packed::unpack(&list.packed).unwrap_or_default() {
+        let is_vod = |it: &Segment| list.is_file && it.is_imported() && Some(it.epoch) != recorded;
+        for segment in packed::unpack(&list.packed).unwrap_or_default() {
             let last = first.last_key_value().filter(|_| first.len() > page.limit);
-            if is_vod(&piece) || last.is_some_and(|(_, last)| piece.wall_ms > last.wall_ms) {
+            if is_vod(&segment) || last.is_some_and(|(_, last)| segment.wall_ms > last.wall_ms) {
                 continue;
             }
-            first.extend(Some((piece.to_string(), piece)).filter(|it| it.0 > page.after));
+            first.extend(Some((segment.to_string(), segment)).filter(|it| it.0 > page.after));
             if first.len().saturating_sub(1) > page.limit {
                 first.pop_last();
             }
@@ -69,8 +69,8 @@ pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Stor
     }
     let has_more = first.len() > page.limit && first.pop_last().is_some();
     let next = first.keys().next_back().filter(|_| has_more).cloned();
-    for piece in catalog.garbage(first.values().copied()) {
-        first.remove(&piece.to_string());
+    for segment in catalog.garbage(first.values().copied()) {
+        first.remove(&segment.to_string());
     }
     let is_whole = page.after.is_empty() && !has_more;
     let is_short = (!silent.is_empty() || !lists.iter().all(recordings::is_whole))
@@ -113,7 +113,7 @@ mod tests {
                 it + 1
             )
         };
-        let all: Vec<Piece> = (0..30).map(|it| name(it).parse().unwrap()).collect();
+        let all: Vec<Segment> = (0..30).map(|it| name(it).parse().unwrap()).collect();
         let names: BTreeSet<String> = (0..30).map(name).collect();
         for limit in [1, 2, 7, 30] {
             let (mut page, mut seen) = (

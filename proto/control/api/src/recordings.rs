@@ -3,13 +3,13 @@
 use std::ops::Range;
 
 use ledger::tables::Schema as _;
-use messages::v1::piece_query::Step;
-use messages::v1::{CatalogRow, PieceQuery, RecordingList, RecordingSummary};
+use messages::v1::segment_query::Step;
+use messages::v1::{CatalogRow, RecordingList, RecordingSummary, SegmentQuery};
 use model::Epoch;
 use recording::limits::FILE_BYTES_MAX;
 use recording::sessions::{Clip, Grouping};
 use recording::{
-    Catalog, Content, Entry, LogStart, Outline, Piece, Recording, Timeline, packed, seal,
+    Catalog, Content, Entry, LogStart, Outline, Recording, Segment, Timeline, packed, seal,
 };
 
 use crate::input::Position;
@@ -37,7 +37,7 @@ impl ImportPosition {
     }
 }
 
-impl From<ImportPosition> for PieceQuery {
+impl From<ImportPosition> for SegmentQuery {
     fn from(ImportPosition { step, is_last }: ImportPosition) -> Self {
         Self {
             step: step.into(),
@@ -75,7 +75,7 @@ pub fn summarize(
 ) -> Option<RecordingSummary> {
     Some(RecordingSummary {
         stream,
-        began_ms: timeline.entries().first()?.piece.wall_ms,
+        began_ms: timeline.entries().first()?.segment.wall_ms,
         duration_ms: timeline.duration_ms(),
         bytes: timeline.bytes(),
         recording: is_recorded,
@@ -111,14 +111,19 @@ pub fn segments(
     let entries = clip.map_or(all, |it| it.entries(timeline));
     let (first, last) = entries.first().zip(entries.last()).ok_or_else(nothing)?;
     // A loss is known only by its publish, which may last for months.
-    let follows =
-        |it: &[Entry]| it[0].piece.epoch == it[1].piece.epoch && it[0].piece.next == it[1].from;
+    let follows = |it: &[Entry]| {
+        it[0].segment.epoch == it[1].segment.epoch && it[0].segment.next == it[1].from
+    };
     let is_inside = clip.is_some_and(|it| it.range().start > 0 && it.is_within(timeline));
     let is_whole = is_inside && entries.windows(2).all(follows);
-    let walls = first.piece.wall_ms..last.piece.wall_ms.saturating_add(last.piece.duration_ms);
-    let covered_ms = first.time.0.saturating_sub(first.piece.time.0);
+    let walls = first.segment.wall_ms
+        ..last
+            .segment
+            .wall_ms
+            .saturating_add(last.segment.duration_ms);
+    let covered_ms = first.time.0.saturating_sub(first.segment.time.0);
     Ok(Segments {
-        segments: entries.iter().map(|it| it.piece.to_string()).collect(),
+        segments: entries.iter().map(|it| it.segment.to_string()).collect(),
         recording: is_recorded && !clip.is_some_and(|it| it.is_within(timeline)),
         offset_ms: first.position_ms.saturating_sub(covered_ms),
         missing: losses(walls).filter(|_| !is_whole),
@@ -129,10 +134,10 @@ pub fn segments(
 ///
 /// # Errors
 /// The file is damaged, or belongs to another name.
-pub fn check_segment(piece: &Piece, file: &[u8]) -> Result<(), Error> {
-    let is_whole = piece.bytes <= FILE_BYTES_MAX
-        && seal::verify(piece, file, || None).is_ok()
-        && Content::read(piece, file.into()).is_ok();
+pub fn check_segment(segment: &Segment, file: &[u8]) -> Result<(), Error> {
+    let is_whole = segment.bytes <= FILE_BYTES_MAX
+        && seal::verify(segment, file, || None).is_ok()
+        && Content::read(segment, file.into()).is_ok();
     match is_whole {
         true => Ok(()),
         false => Err(Error::Invalid(

@@ -16,7 +16,7 @@ use std::fmt;
 use access::channel::ChannelName;
 use jobs::Definition;
 use model::{StreamKey, VhostName};
-use recording::Piece;
+use recording::Segment;
 
 pub use self::backup::Backup;
 pub use self::import::Import;
@@ -99,9 +99,9 @@ pub enum Request {
     /// The names of a recording's segments.
     Segments(StreamKey, Option<recording::sessions::Clip>),
     /// The file of a segment.
-    Segment(StreamKey, Piece),
+    Segment(StreamKey, Segment),
     /// Stores the request's body as a segment.
-    StoreSegment(StreamKey, Piece, ImportPosition),
+    StoreSegment(StreamKey, Segment, ImportPosition),
     /// The applications.
     Apps,
     /// What scripts have traced after these places.

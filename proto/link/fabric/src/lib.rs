@@ -2,7 +2,7 @@
 //!
 //! Edge and origin do not depend on each other. Both depend on this crate, which also exports everything of the crate `messages`.
 //!
-//! * [`pieces`]: pieces of recordings on their way to an origin.
+//! * [`segments`]: segments of recordings on their way to an origin.
 //! * [`status`]: why a link ended, as a gRPC status and back.
 //!
 //! ```text
@@ -25,7 +25,7 @@
 //! scripts of their applications. `Jobs` offers pushes, pulls and transcodes to edges. `Reports` tells origins
 //! what runs at each node.
 
-pub mod pieces;
+pub mod segments;
 pub mod status;
 
 /// The services and their messages, generated from the `.proto` files of the crate `messages`.

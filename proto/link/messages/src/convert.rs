@@ -318,8 +318,8 @@ impl AsRef<[u8]> for v1::DetourBytes {
     }
 }
 
-impl From<v1::piece_query::Purpose> for v1::PieceQuery {
-    fn from(purpose: v1::piece_query::Purpose) -> Self {
+impl From<v1::segment_query::Purpose> for v1::SegmentQuery {
+    fn from(purpose: v1::segment_query::Purpose) -> Self {
         Self {
             purpose: purpose.into(),
             ..Self::default()

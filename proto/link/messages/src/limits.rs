@@ -87,10 +87,10 @@ pub const PEERS_SILENCE: Duration = Duration::from_millis(1500);
 /// How often an edge sends a sign of life: one late message does not cost it its peers.
 pub const PEERS_ALIVE: Duration = Duration::from_millis(400);
 
-/// Bytes of a piece of a recording in one message.
-pub const PIECE_DATA_BYTES: usize = 256 << 10;
+/// Bytes of a recording segment in one message.
+pub const SEGMENT_DATA_BYTES: usize = 256 << 10;
 
-/// Names of pieces, or of streams with a recording, in one message: some 70 kB.
+/// Names of segments, or of streams with a recording, in one message: some 70 kB.
 pub const RECORDING_NAMES_MAX: usize = 1000;
 
 /// Memory for the frames of one `Tail` at an origin: twice the replay of a recorded publish, which counts its frames differently.

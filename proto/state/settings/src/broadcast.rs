@@ -9,7 +9,7 @@ use recording::broadcast::{
     self, Broadcast, Edit, Ending, Label, Observation, Presence, Terms, Visibility,
 };
 use recording::sessions::{Audience, Decisions, Marks, Unlabelled};
-use recording::{Piece, Recording, Started, Witnessed};
+use recording::{Recording, Segment, Started, Witnessed};
 
 use crate::channel::Channel;
 use crate::{chat, record, rendition};
@@ -236,7 +236,7 @@ pub fn preview(
 #[must_use]
 pub fn label(
     tables: &Tables,
-    (stream, piece): (&StreamKey, &Piece),
+    (stream, segment): (&StreamKey, &Segment),
     pending: &[Observation],
     setup: Setup,
     now_ms: u64,
@@ -244,18 +244,18 @@ pub fn label(
     crate::position(tables)?;
     // The segment itself is an observation, for an origin that has got only the end of a publish.
     let implied = Observation {
-        epoch: piece.epoch,
-        began: piece.epoch,
+        epoch: segment.epoch,
+        began: segment.epoch,
         is_recorded: true,
         presence: Presence::OnAir,
-        next: piece.next,
+        next: segment.next,
         since_ms: now_ms,
         at_ms: now_ms,
         ..Observation::default()
     };
     let seen = [pending, &[implied]].concat();
-    let rows = preview(tables, (stream, piece.epoch), &seen, setup);
-    Some(broadcast::label(&rows, piece).unwrap_or(Label::UNKNOWN))
+    let rows = preview(tables, (stream, segment.epoch), &seen, setup);
+    Some(broadcast::label(&rows, segment).unwrap_or(Label::UNKNOWN))
 }
 
 /// The channel's visibility changes, or a rehearsal begins or ends. That ends the open broadcast.

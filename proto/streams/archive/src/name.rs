@@ -3,7 +3,7 @@
 use std::fmt;
 
 use model::{StreamKey, VhostName};
-use recording::Piece;
+use recording::Segment;
 use serde::{Deserialize, Serialize};
 
 /// What an item contains. No name leads out of the folder that it is restored to.
@@ -22,7 +22,7 @@ pub enum Name {
         path: String,
     },
     /// `recordings/live/_definst_/a/….flv`: a recording segment, at its path in the folder of recordings.
-    Segment(StreamKey, Piece),
+    Segment(StreamKey, Segment),
 }
 
 impl fmt::Display for Name {
@@ -31,7 +31,7 @@ impl fmt::Display for Name {
             Self::Token => f.write_str("admin.token"),
             Self::State(part) => write!(f, "state/{part}"),
             Self::File { part, path } => write!(f, "files/{part}/{path}"),
-            Self::Segment(key, piece) => write!(f, "recordings/{key}/{piece}"),
+            Self::Segment(key, segment) => write!(f, "recordings/{key}/{segment}"),
         }
     }
 }
@@ -65,9 +65,9 @@ fn parse(text: &str) -> Option<Name> {
             }
         }
         Some(("recordings", rest)) => {
-            let (stream, piece) = rest.rsplit_once('/')?;
+            let (stream, segment) = rest.rsplit_once('/')?;
             let key = StreamKey::at_path(VhostName::default_vhost(), stream);
-            Name::Segment(key.ok()?, piece.parse().ok()?)
+            Name::Segment(key.ok()?, segment.parse().ok()?)
         }
         Some(_) => return None,
     })

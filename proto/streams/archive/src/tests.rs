@@ -107,7 +107,7 @@ fn a_later_format_is_told_from_a_foreign_file() {
 
 #[test]
 fn paths_that_leave_the_folder_are_refused() {
-    let piece = "1766538000123-57-0-412-0-6006-2-9r.flv";
+    let segment = "1766538000123-57-0-412-0-6006-2-9r.flv";
     for name in [
         "/etc/passwd",
         "../admin.token",
@@ -117,9 +117,9 @@ fn paths_that_leave_the_folder_are_refused() {
         "files/0//a",
         "files/0/a/./b",
         "files/0/a\0",
-        &format!("recordings/../../a/{piece}"),
-        &format!("recordings/live/_definst_/../{piece}"),
-        &format!("recordings//live/_definst_/a/{piece}"),
+        &format!("recordings/../../a/{segment}"),
+        &format!("recordings/live/_definst_/../{segment}"),
+        &format!("recordings//live/_definst_/a/{segment}"),
     ] {
         assert!(Name::try_from(name.to_owned()).is_err(), "{name}");
     }

@@ -20,7 +20,7 @@ pub use self::course::{Clock, Observation, Terms, heartbeat_ms, label, observe};
 pub use self::trim::{Bound, Part, Trim};
 pub use crate::label::{Label, Visibility};
 use crate::marks::Title;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// Epochs that a row lists: the first and the newest ones. All epochs between them belong to the broadcast, too.
 const EPOCHS_MAX: usize = 256;
@@ -253,10 +253,10 @@ impl Broadcast {
         }
     }
 
-    pub(crate) fn has_segment(&self, piece: &Piece) -> bool {
-        let wall_ms = piece.wall_ms;
-        self.has_epoch(piece.epoch)
-            && match piece.label() {
+    pub(crate) fn has_segment(&self, segment: &Segment) -> bool {
+        let wall_ms = segment.wall_ms;
+        self.has_epoch(segment.epoch)
+            && match segment.label() {
                 None => self.unlabelled.iter().any(|it| it.contains(&wall_ms)),
                 Some(Label::UNKNOWN) => self.was_on_air(wall_ms),
                 Some(label) => label.tag == self.tag,

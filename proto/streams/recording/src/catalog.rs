@@ -49,7 +49,7 @@ pub use self::proof::{Evidence, Owner, Verdict, Verdicts};
 pub use self::start::Started;
 use crate::decisions::Decisions;
 use crate::limits::SESSIONS_MAX;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// An import has its wall time as its epoch. No log grants such an epoch.
 const IMPORTS: Epoch = Epoch(1_000_000_000_000);
@@ -172,7 +172,7 @@ pub struct Summary {
 #[derive(Debug)]
 pub(crate) struct Run {
     rank: Rank,
-    pub(crate) pieces: Vec<Piece>,
+    pub(crate) segments: Vec<Segment>,
 }
 
 impl Default for Catalog {
@@ -220,13 +220,13 @@ impl Recording {
 impl Catalog {
     /// The segments whose names say that they were deleted or replaced. See [`Self::verdict`] for whether they were.
     #[must_use]
-    pub fn garbage(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
-        self.sort(pieces).1
+    pub fn garbage(&self, segments: impl IntoIterator<Item = Segment>) -> Vec<Segment> {
+        self.sort(segments).1
     }
 
     /// The sessions that are played, in order.
-    pub(crate) fn arrange(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Run> {
-        let mut runs = self.sort(pieces).0;
+    pub(crate) fn arrange(&self, segments: impl IntoIterator<Item = Segment>) -> Vec<Run> {
+        let mut runs = self.sort(segments).0;
         runs.drain(..self.superseded(&runs));
         // The row may not know of this session yet.
         if let Some(rank) = runs
@@ -240,39 +240,39 @@ impl Catalog {
     }
 
     /// The sessions above the floor in order, and the segments below it.
-    fn sort(&self, pieces: impl IntoIterator<Item = Piece>) -> (Vec<Run>, Vec<Piece>) {
+    fn sort(&self, segments: impl IntoIterator<Item = Segment>) -> (Vec<Run>, Vec<Segment>) {
         let floor = &self.recording.floor;
         let (mut runs, mut garbage) = (Vec::new(), Vec::new());
-        for mut pieces in sessions(pieces) {
-            garbage.extend(pieces.extract_if(.., |piece| self.decisions.is_deleted(piece)));
-            if pieces.is_empty() {
+        for mut segments in sessions(segments) {
+            garbage.extend(segments.extract_if(.., |segment| self.decisions.is_deleted(segment)));
+            if segments.is_empty() {
                 continue;
             }
-            let Some(rank) = self.rank(&pieces) else {
+            let Some(rank) = self.rank(&segments) else {
                 // If wall times and epochs disagree about which session is older, it is not played, but stays.
                 let is_by_wall = (1..u64::MAX).contains(&floor.rank.wall_ms);
-                if !is_by_wall || pieces[0].epoch <= floor.keeps || pieces[0].is_imported() {
-                    garbage.append(&mut pieces);
+                if !is_by_wall || segments[0].epoch <= floor.keeps || segments[0].is_imported() {
+                    garbage.append(&mut segments);
                 }
                 continue;
             };
-            if rank == floor.rank && pieces[0].epoch == floor.keeps {
-                garbage.extend(pieces.extract_if(.., |piece| piece.first < floor.from));
+            if rank == floor.rank && segments[0].epoch == floor.keeps {
+                garbage.extend(segments.extract_if(.., |segment| segment.first < floor.from));
             }
-            if !pieces.is_empty() {
-                runs.push(Run { rank, pieces });
+            if !segments.is_empty() {
+                runs.push(Run { rank, segments });
             }
         }
-        runs.sort_by_key(|run| (run.rank, run.pieces[0].wall_ms, run.pieces[0].epoch));
+        runs.sort_by_key(|run| (run.rank, run.segments[0].wall_ms, run.segments[0].epoch));
         (runs, garbage)
     }
 
     /// The rank of a session; `None` if it is below the floor.
-    fn rank(&self, pieces: &[Piece]) -> Option<Rank> {
+    fn rank(&self, segments: &[Segment]) -> Option<Rank> {
         let Recording { floor, .. } = &self.recording;
-        let Piece { epoch, wall_ms, .. } = *pieces.first()?;
-        let era = self.era(pieces);
-        let is_native = self.is_native(pieces);
+        let Segment { epoch, wall_ms, .. } = *segments.first()?;
+        let era = self.era(segments);
+        let is_native = self.is_native(segments);
         let is_kept = match era {
             Some(era) => era.after == floor.rank.epoch && floor.rank.wall_ms != 0,
             // Two logs may grant the same epoch.
@@ -303,8 +303,8 @@ impl Catalog {
     }
 
     /// Whether a session was granted by this log, or by the one that it was restored from.
-    fn is_native(&self, pieces: &[Piece]) -> bool {
-        let (first, last) = (pieces[0], pieces[pieces.len() - 1]);
+    fn is_native(&self, segments: &[Segment]) -> bool {
+        let (first, last) = (segments[0], segments[segments.len() - 1]);
         if first.epoch <= self.since || first.epoch > self.bound {
             return false;
         }
@@ -319,8 +319,8 @@ impl Catalog {
             || folded.is_some_and(|it| first.epoch < it.epoch && first.wall_ms >= it.began_ms)
     }
 
-    fn era(&self, pieces: &[Piece]) -> Option<&Era> {
-        let (first, last) = (pieces.first()?, pieces.last()?);
+    fn era(&self, segments: &[Segment]) -> Option<&Era> {
+        let (first, last) = (segments.first()?, segments.last()?);
         let is_listed = |it: &Session| {
             it.rank == Rank::of(first.epoch)
                 && first.wall_ms <= it.ended_ms.saturating_add(SAME_MS)
@@ -350,7 +350,7 @@ impl Rank {
     }
 }
 
-impl Piece {
+impl Segment {
     /// Whether it was imported from a file.
     #[must_use]
     pub fn is_imported(&self) -> bool {
@@ -359,25 +359,25 @@ impl Piece {
 }
 
 /// The segments of each session, in order. None is empty.
-fn sessions(pieces: impl IntoIterator<Item = Piece>) -> Vec<Vec<Piece>> {
-    let mut epochs: BTreeMap<_, Vec<Piece>> = BTreeMap::new();
-    for piece in pieces {
-        epochs.entry(piece.epoch).or_default().push(piece);
+fn sessions(segments: impl IntoIterator<Item = Segment>) -> Vec<Vec<Segment>> {
+    let mut epochs: BTreeMap<_, Vec<Segment>> = BTreeMap::new();
+    for segment in segments {
+        epochs.entry(segment.epoch).or_default().push(segment);
     }
-    let mut sessions: Vec<Vec<Piece>> = Vec::new();
-    for mut pieces in epochs.into_values() {
+    let mut sessions: Vec<Vec<Segment>> = Vec::new();
+    for mut segments in epochs.into_values() {
         // Origins of 0.3.0 may store the same frames without a seal. Sorting by length prefers the sealed file.
-        pieces.sort_by_key(|it| (it.wall_ms, it.first, Reverse((it.next, it.bytes))));
-        pieces.dedup();
+        segments.sort_by_key(|it| (it.wall_ms, it.first, Reverse((it.next, it.bytes))));
+        segments.dedup();
         // Two logs may have granted the same epoch.
-        let runs = pieces.chunk_by(|one, next| match one.first.cmp(&next.first) {
+        let runs = segments.chunk_by(|one, next| match one.first.cmp(&next.first) {
             Ordering::Equal => {
                 next.wall_ms - one.wall_ms <= one.duration_ms.saturating_add(SAME_MS)
             }
             Ordering::Less => next.first <= one.next || !one.is_of_other_broadcast(next),
             Ordering::Greater => false,
         });
-        sessions.extend(runs.map(<[Piece]>::to_vec));
+        sessions.extend(runs.map(<[Segment]>::to_vec));
     }
     sessions
 }

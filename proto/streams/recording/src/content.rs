@@ -1,4 +1,4 @@
-//! What is in a piece.
+//! What is in a segment.
 
 use std::fmt;
 
@@ -8,9 +8,9 @@ use media::{Configs, Limits};
 use model::{Class, Frame, MediaTime, Position, Sequenced};
 use segment::{Whole, timeline};
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
-/// The frames of a piece.
+/// The frames of a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Content {
     /// The configurations that are in force before the first frame.
@@ -54,35 +54,35 @@ impl fmt::Display for Damage {
 impl std::error::Error for Damage {}
 
 impl Content {
-    /// Reads the file of a piece. The frames share its memory.
+    /// Reads the file of a segment. The frames share its memory.
     ///
     /// # Errors
     /// The file is damaged.
-    pub fn read(piece: &Piece, mut file: BytesMut) -> Result<Self, Damage> {
+    pub fn read(segment: &Segment, mut file: BytesMut) -> Result<Self, Damage> {
         let bytes = file.len() as u64;
-        if bytes != piece.bytes {
+        if bytes != segment.bytes {
             return Err(Damage::Length { bytes });
         }
         let mut reader = Reader::new();
         let mut frames = Vec::new();
         while let Some(tag) = reader.handle_bytes(&mut file).map_err(Damage::Format)? {
-            let apart = tag.time.wrapping_sub(piece.time.wire()).cast_signed();
-            let time = MediaTime(piece.time.0.saturating_add_signed(apart.into()));
+            let apart = tag.time.wrapping_sub(segment.time.wire()).cast_signed();
+            let time = MediaTime(segment.time.0.saturating_add_signed(apart.into()));
             let frame = tag
                 .kind()
                 .and_then(|kind| flv::frame(kind, time, tag.payload).ok().flatten());
             // Every tag counts: frames are numbered.
             frames.push(frame.map(timeline::restore_stamp));
         }
-        let numbered = usize::try_from(piece.next - piece.first).unwrap_or(usize::MAX);
+        let numbered = usize::try_from(segment.next - segment.first).unwrap_or(usize::MAX);
         let Some(given) = frames.len().checked_sub(numbered) else {
             let count = frames.len();
             return Err(Damage::Frames { count });
         };
         let numbered = frames.split_off(given);
-        let frames_at = (piece.first..).zip(numbered).filter_map(|(seq, frame)| {
+        let frames_at = (segment.first..).zip(numbered).filter_map(|(seq, frame)| {
             let at = Position {
-                epoch: piece.epoch,
+                epoch: segment.epoch,
                 seq,
             };
             Some(Sequenced { at, frame: frame? })
@@ -128,10 +128,10 @@ impl Content {
 
     /// The frames from number `from` on as a segment of HLS. `None` if HLS cannot carry the codecs.
     #[must_use]
-    pub fn segment(&self, piece: &Piece, from: u64) -> Option<Whole> {
+    pub fn segment(&self, segment: &Segment, from: u64) -> Option<Whole> {
         let first = self.frames.partition_point(|item| item.at.seq < from);
         let frames = self.frames[first..].iter().map(|it| &it.frame);
-        let end = MediaTime(piece.time.0.saturating_add(piece.duration_ms));
+        let end = MediaTime(segment.time.0.saturating_add(segment.duration_ms));
         segment::film::whole(&self.context_at(first), frames, Some(end))
     }
 

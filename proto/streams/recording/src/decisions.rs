@@ -15,7 +15,7 @@ use model::leb128::{put, take};
 
 use crate::broadcast::{Broadcast, Label, Part, Visibility};
 use crate::marks::{Marks, Span};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::witness::Witnessed;
 
 /// What operators have decided about the recording of one stream.
@@ -89,33 +89,35 @@ impl Decisions {
 
     /// The frames of a segment that an audience may get; `None` if there are none.
     #[must_use]
-    pub fn part_for(&self, piece: &Piece, audience: Audience) -> Option<Part> {
-        let owner = self.owner(piece);
-        let is_deleted = owner.is_some_and(|it| it.is_deleted) || self.is_marked_deleted(piece);
-        if is_deleted || !audience.may_get(self.visibility(piece, owner)) {
+    pub fn part_for(&self, segment: &Segment, audience: Audience) -> Option<Part> {
+        let owner = self.owner(segment);
+        let is_deleted = owner.is_some_and(|it| it.is_deleted) || self.is_marked_deleted(segment);
+        if is_deleted || !audience.may_get(self.visibility(segment, owner)) {
             return None;
         }
         let trimmed = owner.filter(|_| audience != Audience::Operator);
-        trimmed.map_or(Some(Part::default()), |it| it.trim.part(piece))
+        trimmed.map_or(Some(Part::default()), |it| it.trim.part(segment))
     }
 
     /// Whether a segment may have been closed, and its broadcast is unknown. So is the time for which its channel kept recordings.
     #[must_use]
-    pub fn is_orphan(&self, piece: &Piece) -> bool {
-        !self.needs_no_row(piece) && self.owner(piece).is_none()
+    pub fn is_orphan(&self, segment: &Segment) -> bool {
+        !self.needs_no_row(segment) && self.owner(segment).is_none()
     }
 
     /// Whether the visibility of a segment is known without a row of its broadcast.
-    fn needs_no_row(&self, piece: &Piece) -> bool {
-        match piece.label() {
+    fn needs_no_row(&self, segment: &Segment) -> bool {
+        match segment.label() {
             Some(label) => label.visibility == Visibility::Public,
-            None => self.witnessed.has(piece) || piece.is_imported() && self.unlabelled.has_import,
+            None => {
+                self.witnessed.has(segment) || segment.is_imported() && self.unlabelled.has_import
+            }
         }
     }
 
-    pub(crate) fn is_deleted(&self, piece: &Piece) -> bool {
-        self.is_marked_deleted(piece)
-            || self.has_deleted && self.owner(piece).is_some_and(|it| it.is_deleted)
+    pub(crate) fn is_deleted(&self, segment: &Segment) -> bool {
+        self.is_marked_deleted(segment)
+            || self.has_deleted && self.owner(segment).is_some_and(|it| it.is_deleted)
     }
 
     /// Whether all of a publish is deleted that began at this wall time.
@@ -132,8 +134,8 @@ impl Decisions {
     }
 
     /// The broadcast of a segment. If several fit, the segment is kept, and as closed as the strictest of them.
-    pub(crate) fn owner(&self, piece: &Piece) -> Option<&Broadcast> {
-        let (tagged, adopting) = match piece.label() {
+    pub(crate) fn owner(&self, segment: &Segment) -> Option<&Broadcast> {
+        let (tagged, adopting) = match segment.label() {
             None => (&[][..], &self.adopting[..]),
             Some(Label::UNKNOWN) => (&self.broadcasts[..], &[][..]),
             Some(Label { tag, .. }) => {
@@ -144,28 +146,28 @@ impl Decisions {
         };
         let adopting = adopting.iter().map(|it| &self.broadcasts[*it]);
         let rows = tagged.iter().chain(adopting);
-        rows.filter(|it| it.has_segment(piece))
+        rows.filter(|it| it.has_segment(segment))
             .max_by_key(|it| (!it.is_deleted, it.visibility()))
     }
 
     /// `owner` is that of the segment.
-    pub(crate) fn visibility(&self, piece: &Piece, owner: Option<&Broadcast>) -> Visibility {
-        match (owner, piece.label()) {
+    pub(crate) fn visibility(&self, segment: &Segment, owner: Option<&Broadcast>) -> Visibility {
+        match (owner, segment.label()) {
             (Some(row), Some(label))
                 if label.revision >= row.revision && label != Label::UNKNOWN =>
             {
                 row.visibility().max(label.visibility)
             }
             (Some(row), _) => row.visibility(),
-            (None, _) if !self.needs_no_row(piece) => Visibility::Hidden,
+            (None, _) if !self.needs_no_row(segment) => Visibility::Hidden,
             (None, Some(_)) => Visibility::Public,
-            (None, None) if self.marks.is_hidden(&Span::of(piece)) => Visibility::Hidden,
-            (None, None) => self.unlabelled.of(piece),
+            (None, None) if self.marks.is_hidden(&Span::of(segment)) => Visibility::Hidden,
+            (None, None) => self.unlabelled.of(segment),
         }
     }
 
-    fn is_marked_deleted(&self, piece: &Piece) -> bool {
-        piece.label().is_none() && self.marks.is_deleted(piece)
+    fn is_marked_deleted(&self, segment: &Segment) -> bool {
+        segment.label().is_none() && self.marks.is_deleted(segment)
     }
 
     /// For a link between nodes: each row with its length.
@@ -238,8 +240,8 @@ impl Unlabelled {
         }
     }
 
-    pub(crate) fn of(self, piece: &Piece) -> Visibility {
-        match piece.is_imported() {
+    pub(crate) fn of(self, segment: &Segment) -> Visibility {
+        match segment.is_imported() {
             true => self.imported,
             false => self.recorded,
         }

@@ -2,16 +2,16 @@
 
 use model::MediaTime;
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
-/// A piece at its place.
+/// A segment at its place.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// The piece.
-    pub piece: Piece,
+    /// The segment.
+    pub segment: Segment,
     /// Where it begins: milliseconds since the beginning of the recording.
     pub position_ms: u64,
-    /// The first frame that counts. Those before are in the piece before.
+    /// The first frame that counts. Those before are in the segment before.
     pub from: u64,
     /// The publisher's time there.
     pub time: MediaTime,
@@ -25,17 +25,17 @@ impl Entry {
     /// Where it ends in the recording.
     #[must_use]
     pub fn end_ms(&self) -> u64 {
-        let whole = MediaTime(self.piece.time.0 + self.piece.duration_ms);
+        let whole = MediaTime(self.segment.time.0 + self.segment.duration_ms);
         self.position_of(self.until.unwrap_or(whole))
     }
 
-    /// Milliseconds of the piece that count.
+    /// Milliseconds of the segment that count.
     pub(crate) fn length_ms(&self) -> u64 {
         self.end_ms().saturating_sub(self.position_ms)
     }
 
     pub(crate) fn bytes(&self) -> u64 {
-        self.piece.bytes_in(self.length_ms())
+        self.segment.bytes_in(self.length_ms())
     }
 
     /// Where a frame with this time is in the recording. A track that lags has frames before the segment's position.

@@ -266,14 +266,14 @@ fn excerpt<'a>(entry: &Entry, content: &'a Content) -> Excerpt<'a> {
 /// Where a segment ends in the recording.
 fn end_ms(
     Entry {
-        piece,
+        segment,
         position_ms,
         time,
         until,
         ..
     }: &Entry,
 ) -> i64 {
-    let whole = signed(piece.time.0) + signed(piece.duration_ms);
+    let whole = signed(segment.time.0) + signed(segment.duration_ms);
     signed(*position_ms) + until.map_or(whole, |until| signed(until.0)) - signed(time.0)
 }
 

@@ -10,20 +10,20 @@ use model::{Class, Epoch, Frame, Kind, MediaTime, Position, RecordMode, Sequence
 use segment::Cutter;
 
 use crate::manifest::Manifest;
-use crate::{Content, Finished, Next, Piece, Player, Timeline, Wanted, Writer};
+use crate::{Content, Finished, Next, Player, Segment, Timeline, Wanted, Writer};
 
 /// The first message is published then: milliseconds since 1970.
 const START: u64 = 1_766_000_000_000;
 
-/// Records the messages in the input, and plays the recording. The input is also read as a piece.
+/// Records the messages in the input, and plays the recording. The input is also read as a segment.
 ///
 /// A message has a head of five bytes: its kind, with 128 if a new publish begins with it; the milliseconds since the one
-/// before; the length of its payload. Returns the number of pieces.
+/// before; the length of its payload. Returns the number of segments.
 ///
 /// # Panics
 /// An invariant is violated.
 pub fn run(input: &[u8], start: Instant) -> usize {
-    read_as_piece(input);
+    read_as_segment(input);
     read_as_mp4_index(input);
     crate::index::fuzz(input);
     read_as_list_and_row(input);
@@ -35,7 +35,7 @@ pub fn run(input: &[u8], start: Instant) -> usize {
         finished.extend(writer.push(item, START));
     }
     finished.extend(writer.end());
-    let recorded: BTreeMap<Piece, Arc<Content>> = finished.iter().map(read_back).collect();
+    let recorded: BTreeMap<Segment, Arc<Content>> = finished.iter().map(read_back).collect();
     let known: BTreeMap<Position, &Frame> = published
         .iter()
         .map(|item| (item.at, &item.frame))
@@ -54,8 +54,8 @@ pub fn run(input: &[u8], start: Instant) -> usize {
     recorded.len()
 }
 
-fn read_as_piece(input: &[u8]) {
-    let piece = Piece {
+fn read_as_segment(input: &[u8]) {
+    let segment = Segment {
         wall_ms: START,
         epoch: Epoch(1),
         first: 0,
@@ -66,12 +66,16 @@ fn read_as_piece(input: &[u8]) {
         bytes: input.len() as u64,
         mode: RecordMode::Append,
     };
-    let _ = Content::read(&piece, BytesMut::from(input));
-    let _ = crate::seal::verify(&piece, input, || None);
+    let _ = Content::read(&segment, BytesMut::from(input));
+    let _ = crate::seal::verify(&segment, input, || None);
     let text = Manifest::read(input).text();
     assert_eq!(Manifest::read(text.as_bytes()).text(), text);
-    if let Ok(piece) = String::from_utf8_lossy(input).parse::<Piece>() {
-        assert_eq!(piece.to_string().as_bytes(), input, "a piece has one name");
+    if let Ok(segment) = String::from_utf8_lossy(input).parse::<Segment>() {
+        assert_eq!(
+            segment.to_string().as_bytes(),
+            input,
+            "a segment has one name"
+        );
     }
 }
 
@@ -80,14 +84,14 @@ fn read_as_piece(input: &[u8]) {
 /// # Panics
 /// That is not so.
 pub fn read_as_mp4_index(input: &[u8]) {
-    let film = crate::film::mp4::Reader::new(input, 1 << 16).and_then(|mut reader| {
+    let vod = crate::vod::mp4::Reader::new(input, 1 << 16).and_then(|mut reader| {
         reader.handle_fragment(0, input)?;
         reader.finish(START)
     });
-    let Ok(film) = film else { return };
-    for piece in film.pieces().take(8) {
-        let file = film.file(&piece, |_, len| Ok(BytesMut::zeroed(len)));
-        assert!(matches!(file, Ok(Some(_))), "{piece}: {file:?}");
+    let Ok(vod) = vod else { return };
+    for segment in vod.segments().take(8) {
+        let file = vod.file(&segment, |_, len| Ok(BytesMut::zeroed(len)));
+        assert!(matches!(file, Ok(Some(_))), "{segment}: {file:?}");
     }
 }
 
@@ -134,19 +138,19 @@ fn publish(mut input: &[u8]) -> Vec<Sequenced> {
     published
 }
 
-fn read_back(finished: &Finished) -> (Piece, Arc<Content>) {
-    let Finished { piece, data } = finished;
-    let name = piece.to_string();
-    assert_eq!(name.parse(), Ok(*piece), "{name}");
+fn read_back(finished: &Finished) -> (Segment, Arc<Content>) {
+    let Finished { segment, data } = finished;
+    let name = segment.to_string();
+    assert_eq!(name.parse(), Ok(*segment), "{name}");
     let file = BytesMut::from(&data.concat()[..]);
-    let content = Content::read(piece, file);
+    let content = Content::read(segment, file);
     let content = content.unwrap_or_else(|damage| panic!("{name}: {damage}"));
     assert!(!content.frames.is_empty(), "{name} is empty");
-    (*piece, Arc::new(content))
+    (*segment, Arc::new(content))
 }
 
 /// Plays everything. Media comes once, in order.
-fn play(recorded: &BTreeMap<Piece, Arc<Content>>, start: Instant) {
+fn play(recorded: &BTreeMap<Segment, Arc<Content>>, start: Instant) {
     let timeline = Arc::new(Timeline::new(recorded.keys().copied()));
     let frames: usize = recorded.values().map(|it| it.frames.len()).sum();
     let mut player = Player::new(timeline, false, Wanted::default());
@@ -164,7 +168,7 @@ fn play(recorded: &BTreeMap<Piece, Arc<Content>>, start: Instant) {
                     "{frame:?}"
                 );
             }
-            Next::Load(piece) => player.handle_content(&piece, recorded.get(&piece).cloned()),
+            Next::Load(segment) => player.handle_content(&segment, recorded.get(&segment).cloned()),
             Next::Wait(until) => {
                 assert!(until > now, "it waits for the past");
                 now = until + Duration::from_millis(1);
@@ -182,8 +186,8 @@ fn read_as_list_and_row(input: &[u8]) {
     use ledger::tables::Schema as _;
 
     use crate::packed::{pack, unpack};
-    if let Some(pieces) = unpack(input) {
-        assert_eq!(unpack(&pack(&pieces)), Some(pieces));
+    if let Some(segments) = unpack(input) {
+        assert_eq!(unpack(&pack(&segments)), Some(segments));
     }
     if let Some(row) = crate::Recording::decode(input) {
         assert_eq!(crate::Recording::decode(&row.encode()), Some(row));

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use model::StreamKey;
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// The wait before the first check: the previous origin may still be writing. Each further wait is twice as long.
 const FIRST_WAIT: Duration = Duration::from_secs(2);
@@ -23,7 +23,7 @@ const SUSPECTS_MAX: usize = 10_000;
 
 /// The segments that one origin has stored without their predecessors.
 #[derive(Debug, Default)]
-pub struct Gaps(BTreeMap<(StreamKey, Piece), Suspect>);
+pub struct Gaps(BTreeMap<(StreamKey, Segment), Suspect>);
 
 #[derive(Debug)]
 struct Suspect {
@@ -35,16 +35,16 @@ struct Suspect {
 }
 
 impl Gaps {
-    /// This origin has stored `piece`. Its earlier segments of the publish end before the frame `stored_until`. `command_ms` returns
+    /// This origin has stored `segment`. Its earlier segments of the publish end before the frame `stored_until`. `command_ms` returns
     /// the wall time of the newest command that has started or stopped the recording.
     pub fn note_stored(
         &mut self,
-        (key, piece): (&StreamKey, Piece),
+        (key, segment): (&StreamKey, Segment),
         stored_until: Option<u64>,
         command_ms: impl FnOnce() -> Option<u64>,
         now: Instant,
     ) {
-        if piece.first > stored_until.unwrap_or(FIRST_FRAMES) && self.0.len() < SUSPECTS_MAX {
+        if segment.first > stored_until.unwrap_or(FIRST_FRAMES) && self.0.len() < SUSPECTS_MAX {
             let suspect = Suspect {
                 command_ms: command_ms(),
                 wait: FIRST_WAIT,
@@ -52,19 +52,19 @@ impl Gaps {
                 first_checked: None,
                 missing_ms: 0,
             };
-            self.0.insert((key.clone(), piece), suspect);
+            self.0.insert((key.clone(), segment), suspect);
         }
     }
 
     /// The suspects to [`check`](Self::check) now. A gap is checked repeatedly, because an origin may return with the frames.
     #[must_use]
-    pub fn due(&self, now: Instant) -> Vec<(StreamKey, Piece)> {
+    pub fn due(&self, now: Instant) -> Vec<(StreamKey, Segment)> {
         let due = self.0.iter().filter(|(_, it)| it.due <= now);
         due.map(|(id, _)| id.clone()).collect()
     }
 
     /// Compares a suspect with the segments that the origins have `listed` for its stream.
-    pub fn check(&mut self, id: &(StreamKey, Piece), listed: &[Piece], now: Instant) {
+    pub fn check(&mut self, id: &(StreamKey, Segment), listed: &[Segment], now: Instant) {
         let Some(suspect) = self.0.get_mut(id) else {
             return;
         };
@@ -94,14 +94,14 @@ impl Gaps {
     }
 }
 
-/// The length of the gap before `piece`. A missing beginning is no gap: it may have been deleted, or not meant to be recorded.
-fn missing_ms(piece: &Piece, listed: &[Piece], command_ms: Option<u64>) -> Option<u64> {
-    let is_earlier = |it: &&Piece| it.epoch == piece.epoch && it.first < piece.first;
+/// The length of the gap before `segment`. A missing beginning is no gap: it may have been deleted, or not meant to be recorded.
+fn missing_ms(segment: &Segment, listed: &[Segment], command_ms: Option<u64>) -> Option<u64> {
+    let is_earlier = |it: &&Segment| it.epoch == segment.epoch && it.first < segment.first;
     let before = listed.iter().filter(is_earlier).max_by_key(|it| it.next)?;
     let was_stopped = command_ms >= Some(before.wall_ms);
     let end = before.time.0.saturating_add(before.duration_ms);
-    let missing_ms = piece.time.0.saturating_sub(end);
-    (before.next < piece.first && missing_ms >= GAP_MS_MIN && !was_stopped).then_some(missing_ms)
+    let missing_ms = segment.time.0.saturating_sub(end);
+    (before.next < segment.first && missing_ms >= GAP_MS_MIN && !was_stopped).then_some(missing_ms)
 }
 
 #[cfg(test)]
@@ -113,8 +113,8 @@ mod tests {
     const REMEMBER: Duration = Duration::from_secs(300);
 
     /// A segment of a slide show: a stamp and one frame.
-    fn piece(number: u64) -> Piece {
-        Piece {
+    fn segment(number: u64) -> Segment {
+        Segment {
             wall_ms: 1_000_000 + 6_000 * number,
             epoch: Epoch(7),
             first: 1 + 2 * number,
@@ -134,12 +134,12 @@ mod tests {
     fn stored(number: u64, until: Option<u64>, command_ms: Option<u64>) -> (Gaps, Instant) {
         let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
         let (mut gaps, now) = (Gaps::default(), Instant::now());
-        gaps.note_stored((&key, piece(number)), until, || command_ms, now);
+        gaps.note_stored((&key, segment(number)), until, || command_ms, now);
         (gaps, now + FIRST_WAIT)
     }
 
     fn check(gaps: &mut Gaps, listed: &[u64], now: Instant) -> u64 {
-        let listed: Vec<_> = listed.iter().copied().map(piece).collect();
+        let listed: Vec<_> = listed.iter().copied().map(segment).collect();
         for id in gaps.due(now) {
             gaps.check(&id, &listed, now);
         }
@@ -158,8 +158,8 @@ mod tests {
     fn only_frames_that_are_missing_unasked_between_segments_are_a_gap() {
         for (listed, command_ms, expected) in [
             (&[0, 1, 4][..], None, 12_000),
-            (&[0, 1, 4], Some(piece(0).wall_ms), 12_000),
-            (&[0, 1, 4], Some(piece(4).wall_ms), 0),
+            (&[0, 1, 4], Some(segment(0).wall_ms), 12_000),
+            (&[0, 1, 4], Some(segment(4).wall_ms), 0),
             (&[2, 3, 4], None, 0),
             (&[4, 5], None, 0),
         ] {

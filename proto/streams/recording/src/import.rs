@@ -7,7 +7,7 @@ use segment::Cutter;
 use crate::seal::Provenance;
 use crate::writer::{Finished, Writer};
 
-/// Makes pieces of the tags of an FLV file, as if it had been published.
+/// Makes segments of the tags of an FLV file, as if it had been published.
 #[derive(Debug)]
 pub struct Importer {
     cutter: Cutter,
@@ -69,7 +69,7 @@ impl Importer {
         }
     }
 
-    /// Takes the next tag. Returns the pieces that end before it.
+    /// Takes the next tag. Returns the segments that end before it.
     pub fn push(&mut self, tag: Tag) -> impl Iterator<Item = Finished> + use<> {
         let time = self.clock.unwrap(tag.time);
         let frame = tag.kind();
@@ -82,7 +82,7 @@ impl Importer {
         finished.into_iter()
     }
 
-    /// The file is over: returns the last piece.
+    /// The file is over: returns the last segment.
     pub fn end(&mut self) -> Option<Finished> {
         self.writer.end()
     }

@@ -17,9 +17,9 @@ use std::ops::Range;
 pub use self::scan::{Scan, Scanned};
 use crate::manifest::{Change, Condition, File, Held, Manifest};
 use crate::outline::{Day, Outline};
-use crate::piece::Piece;
 use crate::repair::Digest;
 use crate::seal::checksum;
+use crate::segment_name::Segment;
 
 /// A folder with more files of one stream gets an index: about three hours. Listing fewer takes a millisecond.
 pub const UNINDEXED_MAX: usize = 2_000;
@@ -49,10 +49,10 @@ pub trait Disk {
     fn mark(&self) -> io::Result<Mark>;
 
     /// The file of a segment, if there is one.
-    fn file(&self, piece: &Piece) -> Option<File>;
+    fn file(&self, segment: &Segment) -> Option<File>;
 
     /// Visits the segments in the recording's folder, and returns the names of the folders in it.
-    fn list(&self, visit: &mut dyn FnMut(Piece) -> io::Result<()>) -> io::Result<Vec<String>>;
+    fn list(&self, visit: &mut dyn FnMut(Segment) -> io::Result<()>) -> io::Result<Vec<String>>;
 
     /// Visits the lines in a range of the manifest.
     fn lines(
@@ -91,7 +91,7 @@ pub struct Mark {
 pub struct Page {
     /// The claims.
     pub manifest: Manifest,
-    files: BTreeMap<Piece, File>,
+    files: BTreeMap<Segment, File>,
 }
 
 /// A [`Page`] in a few numbers.
@@ -102,7 +102,7 @@ pub struct Summary {
     /// Of all segments of the day.
     pub digest: Digest,
     /// The first damaged file.
-    pub damaged: Option<Piece>,
+    pub damaged: Option<Segment>,
     /// Of the page's file; `None` if the page has only changes so far.
     checksum: Option<u32>,
 }
@@ -119,7 +119,7 @@ struct Head {
 /// A change of one segment, and its file after that change.
 #[derive(Clone, Copy, Debug)]
 struct Note {
-    piece: Piece,
+    segment: Segment,
     change: Option<Change>,
     file: Option<File>,
 }
@@ -161,11 +161,11 @@ impl Page {
 
     fn apply(&mut self, note: &Note) {
         if let Some(change) = note.change {
-            self.manifest.apply(&note.piece, change);
+            self.manifest.apply(&note.segment, change);
         }
         match note.file {
-            Some(file) => self.files.insert(note.piece, file),
-            None => self.files.remove(&note.piece),
+            Some(file) => self.files.insert(note.segment, file),
+            None => self.files.remove(&note.segment),
         };
     }
 
@@ -196,9 +196,9 @@ impl Summary {
         let present = held.iter().filter(|it| it.condition != Condition::Vanished);
         let damaged = held.iter().find(|it| it.condition == Condition::Damaged);
         Self {
-            outline: Outline::of(&Vec::from_iter(present.map(|it| it.piece)), &(0..0)),
+            outline: Outline::of(&Vec::from_iter(present.map(|it| it.segment)), &(0..0)),
             digest: Digest::of(held),
-            damaged: damaged.map(|it| it.piece),
+            damaged: damaged.map(|it| it.segment),
             checksum: None,
         }
     }
@@ -229,8 +229,8 @@ impl Index {
         let (from, saved) = (head.manifest, Head::checksum_in(&data));
         this.head = Some(head);
         let mut replay = |line: &[u8]| {
-            if let Some((piece, change)) = Change::read(line) {
-                this.note(disk, &piece, Some(change));
+            if let Some((segment, change)) = Change::read(line) {
+                this.note(disk, &segment, Some(change));
             }
             Ok(())
         };
@@ -284,16 +284,16 @@ impl Index {
     }
 
     /// The file of a segment has changed, or the manifest has got the line `change`.
-    pub fn note(&mut self, disk: &dyn Disk, piece: &Piece, change: Option<Change>) {
+    pub fn note(&mut self, disk: &dyn Disk, segment: &Segment, change: Option<Change>) {
         if self.head.is_none() && self.scan.is_none() {
             return;
         }
         self.saved = self.saved.filter(|_| change.is_some());
-        self.outdated.insert(Day::of(piece));
+        self.outdated.insert(Day::of(segment));
         self.notes.push(Note {
-            piece: *piece,
+            segment: *segment,
             change,
-            file: disk.file(piece),
+            file: disk.file(segment),
         });
     }
 
@@ -321,7 +321,7 @@ impl Index {
     }
 
     fn save(&mut self, disk: &dyn Disk) -> io::Result<()> {
-        for day in BTreeSet::from_iter(self.notes.iter().map(|it| Day::of(&it.piece))) {
+        for day in BTreeSet::from_iter(self.notes.iter().map(|it| Day::of(&it.segment))) {
             let page = self.page(disk, day)?;
             let summary = (!page.is_empty()).then(|| page.save(day, disk));
             self.set_summary(day, summary.transpose()?);
@@ -375,7 +375,7 @@ impl Index {
         }
         self.notes.drain(..earlier);
         (self.head, self.saved, self.is_stale) = (Some(head), None, is_disturbed);
-        self.outdated = self.notes.iter().map(|it| Day::of(&it.piece)).collect();
+        self.outdated = self.notes.iter().map(|it| Day::of(&it.segment)).collect();
         self.save(disk)
     }
 
@@ -392,11 +392,11 @@ impl Index {
     }
 
     /// The segments of one day, in order. They take a fraction of the time of the whole page.
-    fn names(&mut self, disk: &dyn Disk, day: Day) -> io::Result<Vec<Piece>> {
+    fn names(&mut self, disk: &dyn Disk, day: Day) -> io::Result<Vec<Segment>> {
         let mut all = self.read(disk, day, Page::decode_names)?;
         for note in self.notes_of(day) {
-            match (all.binary_search(&note.piece), note.file) {
-                (Err(index), Some(_)) => all.insert(index, note.piece),
+            match (all.binary_search(&note.segment), note.file) {
+                (Err(index), Some(_)) => all.insert(index, note.segment),
                 (Ok(index), None) => drop(all.remove(index)),
                 (Ok(_), Some(_)) | (Err(_), None) => {}
             }
@@ -407,7 +407,7 @@ impl Index {
     fn notes_of(&self, day: Day) -> impl Iterator<Item = &Note> {
         self.notes
             .iter()
-            .filter(move |it| Day::of(&it.piece) == day)
+            .filter(move |it| Day::of(&it.segment) == day)
     }
 
     fn read<T: Default>(
@@ -451,7 +451,10 @@ impl Index {
     /// As [`Self::page`].
     pub fn outline(&mut self, disk: &dyn Disk, now_ms: u64) -> io::Result<Outline> {
         let days = self.days(disk)?;
-        let newest = days.values().rev().find_map(|it| it.outline.pieces.last());
+        let newest = days
+            .values()
+            .rev()
+            .find_map(|it| it.outline.segments.last());
         let recent = Outline::recent(newest.map_or(0, |it| it.wall_ms), now_ms);
         let (mut all, mut unfolded) = (Outline::default(), Vec::new());
         for (day, summary) in days {
@@ -470,12 +473,12 @@ impl Index {
     ///
     /// # Errors
     /// As [`Self::page`].
-    pub fn pieces(
+    pub fn segments(
         &mut self,
         disk: &dyn Disk,
         walls: &Range<u64>,
         enough: usize,
-    ) -> io::Result<Vec<Piece>> {
+    ) -> io::Result<Vec<Segment>> {
         let mut all = Vec::new();
         for day in self.days_in(disk, walls)? {
             if all.len() >= enough {

@@ -1,13 +1,13 @@
 //! The label in a segment's name: which broadcast the segment belongs to, and who could watch that broadcast then.
 //!
 //! A label keeps a segment closed when the Raft log is lost, or restored from an older backup. Earlier releases refuse names with
-//! further fields, so the label has the upper decimal digits of [`Piece::discontinuity`]:
+//! further fields, so the label has the upper decimal digits of [`Segment::discontinuity`]:
 //!
 //! ```text
 //!   visibility (1 to 3) | tag (7 digits) | revision (1 digit) | the count of discontinuities (10 digits)
 //! ```
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 const COUNTS: u64 = 10_000_000_000;
 const REVISIONS: u64 = 10;
@@ -53,7 +53,7 @@ impl Label {
     }
 }
 
-impl Piece {
+impl Segment {
     /// `None` for imports, VOD files, and recordings of releases up to 0.4.0.
     #[must_use]
     pub const fn label(&self) -> Option<Label> {

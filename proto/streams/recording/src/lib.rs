@@ -1,18 +1,18 @@
-//! Recordings: pieces of streams, where they belong, and how they are played.
+//! Recordings: segments of streams, where they belong, and how they are played.
 //!
 //! ```text
 //!  at origins                                        at edges
-//!  frames ─▶ Writer ─▶ Piece and its bytes ─▶ store ─▶ Timeline ─▶ Player ─▶ frames for one client
+//!  frames ─▶ Writer ─▶ Segment and its bytes ─▶ store ─▶ Timeline ─▶ Player ─▶ frames for one client
 //! ```
 //!
-//! A recording consists of pieces: small complete FLV files of some seconds, which are written once and never changed.
-//! A piece begins at a frame that begins a segment of HLS ([`segment::Cut`]), so every origin that records a stream
-//! makes the same pieces, with the same bytes under the same names. After the loss of an origin, the next one writes
-//! what is missing, and what both have is one piece.
+//! A recording consists of segments: small complete FLV files of some seconds, which are written once and never changed.
+//! Each begins at a frame that begins an HLS segment ([`segment::Cut`]), so every origin that records a stream
+//! makes the same segments, with the same bytes under the same names. After the loss of an origin, the next one writes
+//! what is missing, and what both have is one segment.
 //!
-//! Files that people have are cut into pieces, too, without being copied: [`film`](mod@film).
+//! Files that people have are cut into segments, too, without being copied: [`vod`](mod@vod).
 //!
-//! The name of a [`Piece`] says what is in it. A [`Timeline`] is made of these names and of the recording's row in the
+//! The name of a [`Segment`] says what is in it. A [`Timeline`] is made of these names and of the recording's row in the
 //! [`Catalog`], which orders sessions and says what was deleted.
 //!
 //! | module | decides |
@@ -36,7 +36,6 @@ mod decisions;
 mod ends;
 mod entry;
 mod export;
-pub mod film;
 #[cfg(feature = "fuzzing")]
 #[doc(hidden)]
 pub mod fuzzing;
@@ -51,16 +50,17 @@ mod metadata;
 mod names;
 mod outline;
 pub mod packed;
-mod piece;
 mod player;
 mod playlist;
 pub mod repair;
 pub mod retention;
 pub mod seal;
+mod segment_name;
 pub mod sessions;
 mod span;
 pub mod spelling;
 mod timeline;
+pub mod vod;
 mod witness;
 mod writer;
 
@@ -78,9 +78,9 @@ pub use import::{ImportQueue, Imported, Importer};
 pub use metadata::with_duration as metadata_with_duration;
 pub use names::{Named, name, read_name};
 pub use outline::{Day, Folds, Outline};
-pub use piece::{NotAPiece, Piece};
 pub use player::{Next, Player, Wanted};
 pub use playlist::playlist;
+pub use segment_name::{NotASegment, Segment};
 pub use timeline::{Entry, Timeline};
 pub use witness::Witnessed;
 pub use writer::{Finished, Writer};

@@ -1,24 +1,24 @@
-//! Lengths of pieces, and of what players are sent in advance, each with its reason.
+//! Lengths of segments, and of what players are sent in advance, each with its reason.
 
-/// Segments of HLS in one piece: some 6 s. Less would make more files, more would lose more with an origin.
-pub const PIECE_SEGMENTS: u64 = 3;
+/// HLS segments in one recording segment: some 6 s. Less would make more files, more would lose more with an origin.
+pub const HLS_SEGMENTS_PER_SEGMENT: u64 = 3;
 
-/// If a publish has segments that are longer than this, each is a piece of its own: its edge must still have a whole
-/// piece when an origin is lost.
+/// If a publish has HLS segments that are longer than this, each is a recording segment of its own: its edge must still have a whole
+/// segment when an origin is lost.
 pub const LONG_SEGMENT_MS: u64 = 3_000;
 
-/// A piece ends after this time even if no segment begins: streams with intra-refresh have no key frames.
-pub const PIECE_MS_MAX: u64 = 30_000;
+/// A recording segment ends after this time even if no HLS segment begins: streams with intra-refresh have no key frames.
+pub const SEGMENT_MS_MAX: u64 = 30_000;
 
 /// The same for bytes: 6 s of 40 Mbit/s are 30 MB.
-pub const PIECE_BYTES_MAX: usize = 32 << 20;
+pub const SEGMENT_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of a file that is read as a piece: [`PIECE_BYTES_MAX`], the frame that exceeds it, and configurations.
+/// Bytes of a file that is read as a segment: [`SEGMENT_BYTES_MAX`], the frame that exceeds it, and configurations.
 pub const FILE_BYTES_MAX: u64 = 48 << 20;
 
 /// Bytes that the index of an MP4 or FLV file takes in memory. Frames take some 5 bytes each: 48 hours of 30 pictures and 47
 /// sounds a second have 70 MB.
-pub const FILM_BYTES_MAX: usize = 96 << 20;
+pub const VOD_BYTES_MAX: usize = 96 << 20;
 
 /// Bytes of the index in an MP4 file. It is read at once, and that of 48 hours has 100 MB.
 pub const MOOV_BYTES_MAX: usize = 256 << 20;
@@ -35,12 +35,12 @@ pub const MOOF_BYTES_MAX: usize = 16 << 20;
 /// Frames of one track of a fragmented MP4 file that wait for those of other tracks: two hours of sound.
 pub const WAITING_FRAMES_MAX: usize = 400_000;
 
-/// Bytes of the indexes of films that an origin keeps for the next request.
-pub const FILMS_BYTES: u64 = 128 << 20;
+/// Bytes of the indexes of VOD files that an origin keeps for the next request.
+pub const VOD_FILES_BYTES: u64 = 128 << 20;
 
-/// Milliseconds of a film in one piece, at least. Pieces begin at key frames. A player that seeks waits for a whole piece,
+/// Milliseconds of a VOD file in one segment, at least. Segments begin at key frames. A player that seeks waits for a whole segment,
 /// and no origin has to make the same one after another, so they are shorter than those of streams.
-pub const FILM_PIECE_MS: u64 = 2_000;
+pub const VOD_SEGMENT_MS: u64 = 2_000;
 
 /// How long a recording waits for the beginning of a segment, in milliseconds of media. Then it begins anywhere: there
 /// are no key frames.

@@ -15,8 +15,8 @@ mod codec;
 
 use std::collections::BTreeMap;
 
-use crate::piece::Piece;
 use crate::seal::checksum;
+use crate::segment_name::Segment;
 
 /// Lines that a manifest may have beyond two for each segment.
 const SPARE_LINES: usize = 64;
@@ -49,7 +49,7 @@ pub enum Change {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct File {
     /// Its name.
-    pub piece: Piece,
+    pub segment: Segment,
     /// Its length.
     pub bytes: u64,
     /// Differs after each write to the file.
@@ -77,7 +77,7 @@ pub enum Condition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The segment.
-    pub piece: Piece,
+    pub segment: Segment,
     /// How its file is.
     pub condition: Condition,
     /// See [`File::stored_ms`]; 0 if the file is gone.
@@ -87,7 +87,7 @@ pub struct Held {
 /// See the [module](self).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Manifest {
-    entries: BTreeMap<Piece, Entry>,
+    entries: BTreeMap<Segment, Entry>,
     lines: usize,
 }
 
@@ -110,7 +110,10 @@ impl Held {
     /// origin. Either may be behind, so the later one counts.
     #[must_use]
     pub fn dated_ms(&self) -> u64 {
-        let ended_ms = self.piece.wall_ms.saturating_add(self.piece.duration_ms);
+        let ended_ms = self
+            .segment
+            .wall_ms
+            .saturating_add(self.segment.duration_ms);
         ended_ms.max(self.stored_ms)
     }
 }
@@ -118,23 +121,23 @@ impl Held {
 impl Change {
     /// The text to append to a manifest. It begins with a line break, which ends a line that a crash has cut off.
     #[must_use]
-    pub fn line(self, piece: &Piece) -> String {
+    pub fn line(self, segment: &Segment) -> String {
         let fields = match self {
-            Self::Claimed => format!("c {piece}"),
-            Self::Verified { checksum, stamp } => format!("v {piece} {checksum:x} {stamp:x}"),
-            Self::Damaged { stamp } => format!("d {piece} {stamp:x}"),
-            Self::Removed => format!("- {piece}"),
+            Self::Claimed => format!("c {segment}"),
+            Self::Verified { checksum, stamp } => format!("v {segment} {checksum:x} {stamp:x}"),
+            Self::Damaged { stamp } => format!("d {segment} {stamp:x}"),
+            Self::Removed => format!("- {segment}"),
         };
         format!("\n{fields} {:08x}", checksum([fields.as_bytes()]))
     }
 
-    pub(crate) fn read(line: &[u8]) -> Option<(Piece, Self)> {
+    pub(crate) fn read(line: &[u8]) -> Option<(Segment, Self)> {
         let (fields, sum) = std::str::from_utf8(line).ok()?.rsplit_once(' ')?;
         if u32::from_str_radix(sum, 16) != Ok(checksum([fields.as_bytes()])) {
             return None;
         }
         let mut fields = fields.split(' ');
-        let (kind, piece) = (fields.next()?, fields.next()?.parse().ok()?);
+        let (kind, segment) = (fields.next()?, fields.next()?.parse().ok()?);
         let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
         let change = match kind {
             "c" => Self::Claimed,
@@ -146,7 +149,7 @@ impl Change {
             "-" => Self::Removed,
             _ => return None,
         };
-        Some((piece, change))
+        Some((segment, change))
     }
 }
 
@@ -156,30 +159,30 @@ impl Manifest {
     pub fn read(text: &[u8]) -> Self {
         let mut manifest = Self::default();
         let lines = text.split(|byte| *byte == b'\n');
-        for (piece, change) in lines.filter_map(Change::read) {
-            manifest.apply(&piece, change);
+        for (segment, change) in lines.filter_map(Change::read) {
+            manifest.apply(&segment, change);
         }
         manifest
     }
 
     /// Applies a change as if its line were appended to the manifest.
-    pub fn apply(&mut self, piece: &Piece, change: Change) {
+    pub fn apply(&mut self, segment: &Segment, change: Change) {
         self.lines += 1;
-        let entry = self.entries.entry(*piece).or_default();
+        let entry = self.entries.entry(*segment).or_default();
         match change {
             Change::Claimed => {}
             Change::Verified { checksum, stamp } => {
                 (entry.verified, entry.damaged) = (Some((checksum, stamp)), None);
             }
             Change::Damaged { stamp } => entry.damaged = Some(stamp),
-            Change::Removed => drop(self.entries.remove(piece)),
+            Change::Removed => drop(self.entries.remove(segment)),
         }
     }
 
     /// Whether a result of a verification is about a claimed segment, and says something new.
     #[must_use]
-    pub fn is_changed_by(&self, piece: &Piece, result: Change) -> bool {
-        self.entries.get(piece).is_some_and(|entry| match result {
+    pub fn is_changed_by(&self, segment: &Segment, result: Change) -> bool {
+        self.entries.get(segment).is_some_and(|entry| match result {
             Change::Verified { checksum, stamp } => {
                 (entry.verified, entry.damaged) != (Some((checksum, stamp)), None)
             }
@@ -190,14 +193,14 @@ impl Manifest {
 
     /// Whether the log has claimed a segment.
     #[must_use]
-    pub fn has(&self, piece: &Piece) -> bool {
-        self.entries.contains_key(piece)
+    pub fn has(&self, segment: &Segment) -> bool {
+        self.entries.contains_key(segment)
     }
 
     /// The checksum that the file of a segment had when it was last whole.
     #[must_use]
-    pub fn checksum(&self, piece: &Piece) -> Option<u32> {
-        Some(self.entries.get(piece)?.verified?.0)
+    pub fn checksum(&self, segment: &Segment) -> Option<u32> {
+        Some(self.entries.get(segment)?.verified?.0)
     }
 
     /// The number of claimed segments.
@@ -230,11 +233,14 @@ impl Manifest {
     /// The shortest text with the same meaning.
     #[must_use]
     pub fn text(&self) -> String {
-        let lines = self.entries.iter().flat_map(|(piece, entry)| {
+        let lines = self.entries.iter().flat_map(|(segment, entry)| {
             let verified = |(checksum, stamp)| Change::Verified { checksum, stamp };
             let first = entry.verified.map_or(Change::Claimed, verified);
             let damaged = entry.damaged.map(|stamp| Change::Damaged { stamp });
-            [first].into_iter().chain(damaged).map(|it| it.line(piece))
+            [first]
+                .into_iter()
+                .chain(damaged)
+                .map(|it| it.line(segment))
         });
         lines.collect()
     }
@@ -243,32 +249,33 @@ impl Manifest {
     /// in order.
     #[must_use]
     pub fn survey(&self, mut files: Vec<File>, now_ms: u64) -> Vec<Held> {
-        files.sort_by_key(|file| file.piece);
-        let is_there = |piece: &Piece| files.binary_search_by_key(piece, |it| it.piece).is_ok();
+        files.sort_by_key(|file| file.segment);
+        let is_there =
+            |segment: &Segment| files.binary_search_by_key(segment, |it| it.segment).is_ok();
         // Removing a damaged file is how an operator accepts the loss.
         let entries = self.entries.iter();
-        let vanished = entries.filter(|(piece, it)| it.damaged.is_none() && !is_there(piece));
-        let vanished = vanished.map(|(piece, _)| Held {
-            piece: *piece,
+        let vanished = entries.filter(|(segment, it)| it.damaged.is_none() && !is_there(segment));
+        let vanished = vanished.map(|(segment, _)| Held {
+            segment: *segment,
             condition: Condition::Vanished,
             stored_ms: 0,
         });
         let present = files.iter().filter_map(|file| {
             Some(Held {
-                piece: file.piece,
+                segment: file.segment,
                 condition: self.condition(file, now_ms)?,
                 stored_ms: file.stored_ms,
             })
         });
         let mut all: Vec<Held> = present.chain(vanished).collect();
-        all.sort_by_key(|held| held.piece);
+        all.sort_by_key(|held| held.segment);
         all
     }
 
     /// `None` for a file that is still being copied into the folder.
     fn condition(&self, file: &File, now_ms: u64) -> Option<Condition> {
-        let has_length = file.bytes == file.piece.bytes;
-        let Some(entry) = self.entries.get(&file.piece) else {
+        let has_length = file.bytes == file.segment.bytes;
+        let Some(entry) = self.entries.get(&file.segment) else {
             let is_growing = !has_length && now_ms.abs_diff(file.stored_ms) < COPYING_MS;
             return (!is_growing).then_some(Condition::Unclaimed);
         };
@@ -288,7 +295,7 @@ mod tests {
 
     use super::*;
 
-    fn piece(first: u64) -> Piece {
+    fn segment(first: u64) -> Segment {
         let (wall_ms, next) = (1_766_000_000_000 + first, first + 1);
         let name = format!("{wall_ms}-7-{first}-{next}-{first}-1-0-100a.flv");
         name.parse().unwrap()
@@ -300,7 +307,7 @@ mod tests {
 
     #[test]
     fn the_format_is_fixed() {
-        let text = Change::Damaged { stamp: 0xab }.line(&piece(0));
+        let text = Change::Damaged { stamp: 0xab }.line(&segment(0));
         let fields = "d 1766000000000-7-0-1-0-1-0-100a.flv ab";
         let sum = checksum([fields.as_bytes()]);
         assert_eq!(text, format!("\n{fields} {sum:08x}"));
@@ -311,13 +318,13 @@ mod tests {
         use Condition::{Damaged, Unclaimed, Unverified, Vanished, Verified};
         let mut manifest = Manifest::default();
         for number in [1, 2, 3, 4, 5, 6] {
-            manifest.apply(&piece(number), verified(1));
+            manifest.apply(&segment(number), verified(1));
         }
         for number in [4, 6] {
-            manifest.apply(&piece(number), Change::Damaged { stamp: 1 });
+            manifest.apply(&segment(number), Change::Damaged { stamp: 1 });
         }
         let file = |(number, bytes, stamp)| File {
-            piece: piece(number),
+            segment: segment(number),
             bytes,
             stamp,
             stored_ms: 0,
@@ -350,10 +357,10 @@ mod tests {
             let (mut text, mut expected) = (String::new(), Manifest::default());
             for (number, kind, stamp, cut) in lines {
                 let kinds = [Change::Claimed, verified(stamp), Change::Damaged { stamp }, Change::Removed];
-                let line = kinds[kind].line(&piece(number));
+                let line = kinds[kind].line(&segment(number));
                 text += line.get(..cut).unwrap_or(&line);
                 if cut >= line.len() {
-                    expected.apply(&piece(number), kinds[kind]);
+                    expected.apply(&segment(number), kinds[kind]);
                 }
             }
             let read = Manifest::read(text.as_bytes());

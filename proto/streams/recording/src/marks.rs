@@ -14,7 +14,7 @@ use model::Epoch;
 use model::leb128::{put, take};
 
 pub(crate) use self::span::{DATING_MS, Publish, Span};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// Characters of a title.
 pub const TITLE_CHARS_MAX: usize = 200;
@@ -76,7 +76,7 @@ pub struct Change {
 #[derive(Clone, Copy, Debug)]
 pub struct Inventory<'a> {
     /// The segments, also deleted ones.
-    pub pieces: &'a [Piece],
+    pub segments: &'a [Segment],
     /// The stream's newest publish before the stores were listed. It and later ones may have further segments.
     pub newest: Epoch,
 }
@@ -131,8 +131,8 @@ impl Change {
 impl Marks {
     /// Whether a segment belongs to a deleted session.
     #[must_use]
-    pub fn is_deleted(&self, piece: &Piece) -> bool {
-        self.has_deleted(&Span::of(piece))
+    pub fn is_deleted(&self, segment: &Segment) -> bool {
+        self.has_deleted(&Span::of(segment))
     }
 
     /// The hidden and the deleted publishes.
@@ -289,10 +289,10 @@ impl Marks {
     }
 
     fn forget_absent(&mut self, stored: Inventory<'_>) {
-        let pieces = stored.pieces.iter();
-        let pieces: BTreeSet<_> = pieces.map(|it| (it.epoch, it.wall_ms)).collect();
+        let segments = stored.segments.iter();
+        let segments: BTreeSet<_> = segments.map(|it| (it.epoch, it.wall_ms)).collect();
         let has = |epoch, from_ms, until_ms| {
-            let next = pieces.range((epoch, from_ms)..).next();
+            let next = segments.range((epoch, from_ms)..).next();
             epoch >= stored.newest || next.is_some_and(|it| *it <= (epoch, until_ms))
         };
         let is_stored = |it: &Span| has(it.epoch, it.from_ms, it.until_ms);

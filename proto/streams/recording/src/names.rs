@@ -2,14 +2,14 @@
 //!
 //! The `r` has no meaning, but release 0.3.0 refuses some names without it. Playlists of release 0.2.0 lack it.
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::timeline::Entry;
 
 /// What a playlist names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Named {
     /// The recording segment.
-    pub piece: Piece,
+    pub segment: Segment,
     /// The first frame that counts.
     pub from: u64,
 }
@@ -17,7 +17,7 @@ pub struct Named {
 /// How a playlist names a recording segment, without an ending.
 #[must_use]
 pub fn name(entry: &Entry) -> String {
-    let name = entry.piece.to_string();
+    let name = entry.segment.to_string();
     let stem = name.strip_suffix(".flv").unwrap_or(&name);
     format!("{stem}.{}r", entry.from)
 }
@@ -26,9 +26,9 @@ pub fn name(entry: &Entry) -> String {
 #[must_use]
 pub fn read_name(name: &str) -> Option<Named> {
     let (stem, from) = name.rsplit_once('.')?;
-    let piece: Piece = format!("{stem}.flv").parse().ok()?;
+    let segment: Segment = format!("{stem}.flv").parse().ok()?;
     let from = from.strip_suffix('r').unwrap_or(from).parse().ok()?;
-    (piece.first..piece.next)
+    (segment.first..segment.next)
         .contains(&from)
-        .then_some(Named { piece, from })
+        .then_some(Named { segment, from })
 }

@@ -10,7 +10,7 @@ mod list;
 use model::{Epoch, MediaTime, RecordMode, leb128};
 
 pub use self::list::List;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 const FORMAT: u8 = 1;
 
@@ -24,16 +24,16 @@ type Fields = [u64; 9];
 
 /// Encodes a list. It is shortest if the segments are in order.
 #[must_use]
-pub fn pack(pieces: &[Piece]) -> Vec<u8> {
-    pack_all(&mut pieces.iter().copied(), pieces.len())
+pub fn pack(segments: &[Segment]) -> Vec<u8> {
+    pack_all(&mut segments.iter().copied(), segments.len())
 }
 
-fn pack_all(pieces: &mut dyn Iterator<Item = Piece>, count: usize) -> Vec<u8> {
+fn pack_all(segments: &mut dyn Iterator<Item = Segment>, count: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(1 + 16 * count);
     out.push(FORMAT);
     let mut expected = Fields::default();
-    for piece in pieces {
-        let fields = fields(&piece);
+    for segment in segments {
+        let fields = fields(&segment);
         for (field, expected) in fields.iter().zip(expected) {
             let difference = field.wrapping_sub(expected).cast_signed();
             leb128::put_signed(&mut out, difference);
@@ -45,33 +45,33 @@ fn pack_all(pieces: &mut dyn Iterator<Item = Piece>, count: usize) -> Vec<u8> {
 
 /// Reads a list; `None` if the bytes are none.
 #[must_use]
-pub fn unpack(bytes: &[u8]) -> Option<Vec<Piece>> {
-    let mut pieces = Vec::with_capacity(bytes.len() / 16);
-    unpack_each(bytes, &mut |it| pieces.push(it))?;
-    Some(pieces)
+pub fn unpack(bytes: &[u8]) -> Option<Vec<Segment>> {
+    let mut segments = Vec::with_capacity(bytes.len() / 16);
+    unpack_each(bytes, &mut |it| segments.push(it))?;
+    Some(segments)
 }
 
-fn unpack_each(bytes: &[u8], take: &mut dyn FnMut(Piece)) -> Option<()> {
+fn unpack_each(bytes: &[u8], take: &mut dyn FnMut(Segment)) -> Option<()> {
     let mut bytes = bytes.strip_prefix(&[FORMAT])?;
     let mut fields = Fields::default();
     while !bytes.is_empty() {
         for field in &mut fields {
             *field = field.wrapping_add_signed(leb128::take_signed(&mut bytes)?);
         }
-        take(piece(fields)?);
+        take(segment(fields)?);
         fields = following(fields);
     }
     Some(())
 }
 
 /// Appends a list with its length.
-pub(crate) fn put_list(out: &mut Vec<u8>, pieces: &[Piece]) {
-    let list = pack(pieces);
+pub(crate) fn put_list(out: &mut Vec<u8>, segments: &[Segment]) {
+    let list = pack(segments);
     leb128::put(out, list.len() as u64);
     out.extend(list);
 }
 
-pub(crate) fn take_list(bytes: &mut &[u8]) -> Option<Vec<Piece>> {
+pub(crate) fn take_list(bytes: &mut &[u8]) -> Option<Vec<Segment>> {
     unpack(take_bytes(bytes)?)
 }
 
@@ -81,25 +81,25 @@ pub(crate) fn take_bytes<'a>(bytes: &mut &'a [u8]) -> Option<&'a [u8]> {
     bytes.split_off(..len)
 }
 
-fn fields(piece: &Piece) -> Fields {
-    let mode = MODES.iter().position(|mode| *mode == piece.mode);
+fn fields(segment: &Segment) -> Fields {
+    let mode = MODES.iter().position(|mode| *mode == segment.mode);
     [
-        piece.wall_ms,
-        piece.first,
-        piece.time.0,
-        piece.next.wrapping_sub(piece.first),
-        piece.duration_ms,
-        piece.epoch.0,
-        piece.discontinuity,
-        piece.bytes,
+        segment.wall_ms,
+        segment.first,
+        segment.time.0,
+        segment.next.wrapping_sub(segment.first),
+        segment.duration_ms,
+        segment.epoch.0,
+        segment.discontinuity,
+        segment.bytes,
         mode.unwrap_or_default() as u64,
     ]
 }
 
-fn piece(fields: Fields) -> Option<Piece> {
+fn segment(fields: Fields) -> Option<Segment> {
     let [wall_ms, first, time, frames, duration_ms, rest @ ..] = fields;
     let [epoch, discontinuity, bytes, mode] = rest;
-    Some(Piece {
+    Some(Segment {
         wall_ms,
         epoch: Epoch(epoch),
         first,
@@ -133,13 +133,13 @@ mod tests {
             "1766538000123-57-0-412-0-6006-2-1873421r.flv",
             "1766538006129-57-412-830-6006-6006-2-1873500r.flv",
         ];
-        let pieces = names.map(|name| name.parse::<Piece>().unwrap());
-        let packed = pack(&pieces);
+        let segments = names.map(|name| name.parse::<Segment>().unwrap());
+        let packed = pack(&segments);
         assert_eq!(
             packed[packed.len() - 10..],
             [0, 0, 0, 12, 0, 0, 0, 158, 1, 0]
         );
-        assert_eq!(unpack(&packed).unwrap(), pieces);
+        assert_eq!(unpack(&packed).unwrap(), segments);
         assert_eq!(unpack(&packed[..packed.len() - 1]), None);
     }
 
@@ -154,10 +154,10 @@ mod tests {
         fn every_list_is_read_as_it_was_written(all in any::<Vec<Fields>>()) {
             let valid = |mut fields: Fields| {
                 fields[8] %= 3;
-                piece(fields)
+                segment(fields)
             };
-            let pieces: Vec<Piece> = all.into_iter().filter_map(valid).collect();
-            prop_assert_eq!(unpack(&pack(&pieces)), Some(pieces));
+            let segments: Vec<Segment> = all.into_iter().filter_map(valid).collect();
+            prop_assert_eq!(unpack(&pack(&segments)), Some(segments));
         }
     }
 }

@@ -11,7 +11,7 @@ use model::{Class, Frame, Kind, MediaTime, Position, Slot};
 use crate::content::Content;
 use crate::limits::{AHEAD_MS, BURST_MS, RESUMED_MS};
 use crate::metadata;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::timeline::{Entry, Timeline};
 
 /// The part of a recording that a client wants, in milliseconds.
@@ -28,8 +28,8 @@ pub struct Wanted {
 pub enum Next {
     /// This frame, at this time.
     Frame(Frame, MediaTime),
-    /// Nothing until [`Player::handle_content`] is given the content of this piece.
-    Load(Piece),
+    /// Nothing until [`Player::handle_content`] is given the content of this segment.
+    Load(Segment),
     /// Nothing until [`Player::handle_unfolded`] is given the segments of this fold.
     Unfold(Entry),
     /// Nothing until this time.
@@ -55,25 +55,25 @@ pub struct Player {
     folded: Option<Arc<Timeline>>,
     is_growing: bool,
     wanted: Wanted,
-    /// The piece, and the place in it.
+    /// The segment, and the place in it.
     entry: usize,
     place: Place,
     content: Option<Arc<Content>>,
     /// Its pictures need no key frame: there is none.
     is_keyless: bool,
-    /// There is no such piece any more: a longer one has taken its place.
+    /// There is no such segment any more: a longer one has taken its place.
     is_outdated: bool,
     /// The client was given the stream in another way since the timeline was new.
     is_stale: bool,
-    /// The frame with which it goes on, until there is a piece that has it.
+    /// The frame with which it goes on, until there is a segment that has it.
     resumes: Option<Position>,
     /// The newest frame that was sent or left out, and its place.
     reached: Option<(Position, u64)>,
-    /// It begins with the piece at this place, which may not be written yet.
+    /// It begins with the segment at this place, which may not be written yet.
     begins_at: Option<u64>,
     /// Something else follows at this place.
     ends_at: Option<u64>,
-    /// Milliseconds of old pieces that were removed since the client began. Its places do not change.
+    /// Milliseconds of old segments that were removed since the client began. Its places do not change.
     shift_ms: u64,
     /// Configurations to send before the next frame.
     configs: VecDeque<Frame>,
@@ -103,7 +103,7 @@ enum Still {
 enum Place {
     /// At this place of the recording, or a little before it.
     Seek(u64),
-    /// At the beginning of the piece.
+    /// At the beginning of the segment.
     Begin,
     /// At the frame with this number.
     Number(u64),
@@ -170,7 +170,7 @@ impl Player {
         self.is_paused = is_paused;
     }
 
-    /// Begins with the piece at the place that the client wants, and nothing before it: it follows on something else.
+    /// Begins with the segment at the place that the client wants, and nothing before it: it follows on something else.
     pub const fn begin_exactly(&mut self) {
         self.begins_at = Some(self.wanted.start_ms);
         self.is_stale = true;
@@ -228,11 +228,11 @@ impl Player {
 
     // ----- the recording
 
-    /// The content of the piece that [`Next::Load`] asked for. Without it the piece is left out, unless a longer one may have
+    /// The content of the segment that [`Next::Load`] asked for. Without it the segment is left out, unless a longer one may have
     /// taken its place.
-    pub fn handle_content(&mut self, piece: &Piece, content: Option<Arc<Content>>) {
+    pub fn handle_content(&mut self, segment: &Segment, content: Option<Arc<Content>>) {
         let entry = self.timeline.entries().get(self.entry);
-        if entry.is_none_or(|entry| entry.piece != *piece) || self.content.is_some() {
+        if entry.is_none_or(|entry| entry.segment != *segment) || self.content.is_some() {
             return;
         }
         match content {
@@ -272,7 +272,7 @@ impl Player {
         self.entry = index + skipped;
     }
 
-    /// The recording is longer now, or `is_growing` no more. Its oldest pieces may be gone.
+    /// The recording is longer now, or `is_growing` no more. Its oldest segments may be gone.
     pub fn handle_timeline(&mut self, timeline: Arc<Timeline>, is_growing: bool) {
         self.is_growing = is_growing;
         (self.is_outdated, self.folded) = (false, None);
@@ -288,7 +288,7 @@ impl Player {
             return;
         };
         let mut entries = self.timeline.entries().iter();
-        match entries.rposition(|it| it.piece == entry.piece) {
+        match entries.rposition(|it| it.segment == entry.segment) {
             Some(index) => {
                 self.entry = index + behind;
                 let before = self.timeline.entries()[index].position_ms;
@@ -298,10 +298,10 @@ impl Player {
                 if self.continue_in_longer(&entry, behind) {
                     return;
                 }
-                let place = |piece: &Piece| (piece.wall_ms, piece.first);
+                let place = |segment: &Segment| (segment.wall_ms, segment.first);
                 let last = self.timeline.entries().last();
-                if is_growing && last.is_none_or(|it| place(&it.piece) < place(&entry.piece)) {
-                    // The newest piece is unknown for a moment.
+                if is_growing && last.is_none_or(|it| place(&it.segment) < place(&entry.segment)) {
+                    // The newest segment is unknown for a moment.
                     self.timeline = old;
                 } else {
                     self.go_to(self.sent_ms);
@@ -315,8 +315,8 @@ impl Player {
         let entries = self.timeline.entries();
         let known = old.entries().last().and_then(|old| {
             let is_it = |it: &&Entry| {
-                let frames = it.piece.first..it.piece.next;
-                it.piece.epoch == old.piece.epoch && frames.contains(&old.piece.first)
+                let frames = it.segment.first..it.segment.next;
+                it.segment.epoch == old.segment.epoch && frames.contains(&old.segment.first)
             };
             let new = entries.iter().rev().find(is_it)?;
             Some(old.position_ms.saturating_sub(new.position_of(old.time)))
@@ -334,11 +334,11 @@ impl Player {
             };
             return self.go_to(at);
         };
-        let of_publish = |it: &Entry| it.piece.epoch == next.epoch && it.from <= next.seq;
+        let of_publish = |it: &Entry| it.segment.epoch == next.epoch && it.from <= next.seq;
         let Some(index) = entries.iter().rposition(of_publish) else {
             return self.go_to(self.sent_ms);
         };
-        let has_it = next.seq < entries[index].piece.next;
+        let has_it = next.seq < entries[index].segment.next;
         if !has_it && self.is_growing && index + 1 == entries.len() {
             // It is not written yet.
             self.resumes = Some(next);
@@ -350,23 +350,23 @@ impl Player {
         };
     }
 
-    /// The newest piece of a stream grows: goes on in the longer one. Returns whether there is one.
+    /// The newest segment of a stream grows: goes on in the longer one. Returns whether there is one.
     fn continue_in_longer(&mut self, entry: &Entry, behind: usize) -> bool {
-        let piece = entry.piece;
+        let segment = entry.segment;
         let has_it = |it: &Entry| {
-            it.piece.epoch == piece.epoch && (it.from..it.piece.next).contains(&piece.first)
+            it.segment.epoch == segment.epoch && (it.from..it.segment.next).contains(&segment.first)
         };
         let Some(index) = self.timeline.entries().iter().rposition(has_it) else {
             return false;
         };
         let content = self.content.as_ref();
         let place = if behind > 0 {
-            Place::Number(piece.next)
+            Place::Number(segment.next)
         } else {
             match self.place {
                 Place::At(index) => {
                     let next = content.and_then(|content| content.frames.get(index));
-                    Place::Number(next.map_or(piece.next, |item| item.at.seq))
+                    Place::Number(next.map_or(segment.next, |item| item.at.seq))
                 }
                 Place::Begin => Place::Number(entry.from),
                 place @ (Place::Seek(_) | Place::Number(_)) => place,
@@ -377,7 +377,7 @@ impl Player {
             .position_ms
             .saturating_sub(longer.position_of(entry.time));
         self.content = None;
-        let is_played = matches!(place, Place::Number(next) if longer.piece.next <= next);
+        let is_played = matches!(place, Place::Number(next) if longer.segment.next <= next);
         (self.entry, self.place) = match is_played {
             true => (index + 1, Place::Begin),
             false => (index, place),
@@ -429,7 +429,7 @@ impl Player {
             let Some(content) = self.content.clone() else {
                 return match self.is_outdated {
                     true => Next::Grow,
-                    false => Next::Load(entry.piece),
+                    false => Next::Load(entry.segment),
                 };
             };
             let index = match self.place {
@@ -578,7 +578,7 @@ impl Player {
     }
 }
 
-/// The index at which a player begins instead of `start`, if only data messages precede that in the piece.
+/// The index at which a player begins instead of `start`, if only data messages precede that in the segment.
 fn with_prelude(content: &Content, from: u64, start: usize) -> usize {
     let first = content.frames.partition_point(|it| it.at.seq < from);
     let before = || content.frames[first..start].iter().map(|it| &it.frame);

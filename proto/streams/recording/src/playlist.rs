@@ -1,4 +1,4 @@
-//! HLS playlists of recordings and VOD files: RFC 8216. Every piece is one segment.
+//! HLS playlists of recordings and VOD files: RFC 8216. Every recording segment is one HLS segment.
 //!
 //! A recording's playlist only gains segments at its end, loses them at its beginning, and gets `EXT-X-ENDLIST` (§6.2.1). So its
 //! type and its target duration are the same while it grows and afterwards.
@@ -10,7 +10,7 @@ use crate::catalog::{Catalog, Head, is_discontinuous};
 use crate::limits::{TAKEOVER_MS, TARGET_SECONDS, WRITTEN_MS};
 use crate::names::name;
 use crate::outline::Outline;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::timeline::{Entry, Timeline};
 
 impl Timeline {
@@ -18,13 +18,13 @@ impl Timeline {
     /// this call, the timeline is that of a VOD file.
     #[must_use]
     pub fn numbered(mut self, catalog: &Catalog, keeps_all: bool) -> Self {
-        let (numbers, pieces) = (&catalog.recording.numbers, self.pieces());
-        let first = numbers.of_first(&pieces);
+        let (numbers, segments) = (&catalog.recording.numbers, self.segments());
+        let first = numbers.of_first(&segments);
         self.head = Some(Head {
             first,
             longest_ms: numbers.longest_ms(),
             is_event: keeps_all && !numbers.has_lost(first),
-            is_last_unsure: pieces.len() > 1 && self.is_last_whole(catalog) == Some(false),
+            is_last_unsure: segments.len() > 1 && self.is_last_whole(catalog) == Some(false),
         });
         self
     }
@@ -32,7 +32,7 @@ impl Timeline {
     /// Whether more segments may follow, although no origin reports that it records the stream.
     #[must_use]
     pub fn may_grow(&self, catalog: &Catalog, is_published: bool, now_ms: u64) -> bool {
-        let last = self.entries().last().map(|last| last.piece);
+        let last = self.entries().last().map(|last| last.segment);
         let Some(last) = last.filter(|last| !last.is_imported()) else {
             return false;
         };
@@ -54,15 +54,15 @@ impl Timeline {
 
     /// Whether the last segment of an unfinished session ends at a segment boundary.
     fn is_last_whole(&self, catalog: &Catalog) -> Option<bool> {
-        let last = self.entries().last()?.piece;
+        let last = self.entries().last()?.segment;
         let is_whole = catalog.recording.numbers.is_whole(&last);
         is_whole.filter(|_| last.epoch == catalog.last)
     }
 
     /// The segments of the playlist.
-    fn pieces(&self) -> Vec<Entry> {
+    fn segments(&self) -> Vec<Entry> {
         let entries = self.entries().iter().copied();
-        entries.filter(|it| it.piece.has_media()).collect()
+        entries.filter(|it| it.segment.has_media()).collect()
     }
 
     /// The whole segments that have media between these positions, for a playlist of their own.
@@ -82,11 +82,11 @@ impl Timeline {
 }
 
 impl Catalog {
-    /// Numbers the segments that were stored while the log could not be written. `pieces` has those of all stores that answer;
+    /// Numbers the segments that were stored while the log could not be written. `segments` has those of all stores that answer;
     /// `is_all` is as for [`Self::adopt`].
-    pub fn renumber(&mut self, pieces: impl Into<Outline>, is_all: bool) {
-        let pieces = pieces.into().timeline(self).pieces();
-        self.recording.numbers.catch_up(&pieces, is_all);
+    pub fn renumber(&mut self, segments: impl Into<Outline>, is_all: bool) {
+        let segments = segments.into().timeline(self).segments();
+        self.recording.numbers.catch_up(&segments, is_all);
     }
 }
 
@@ -94,7 +94,7 @@ impl Catalog {
 #[must_use]
 pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
     let entries = timeline.entries().iter();
-    let mut entries: Vec<_> = entries.filter(|it| it.piece.has_media()).collect();
+    let mut entries: Vec<_> = entries.filter(|it| it.segment.has_media()).collect();
     let longest = entries
         .iter()
         .copied()
@@ -134,10 +134,10 @@ pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
         }
     }
     text.push_str("#EXT-X-INDEPENDENT-SEGMENTS\n");
-    let mut before: Option<&Piece> = None;
+    let mut before: Option<&Segment> = None;
     for entry in entries {
-        let piece = &entry.piece;
-        if before.is_none_or(|before| is_discontinuous(before, piece)) {
+        let segment = &entry.segment;
+        if before.is_none_or(|before| is_discontinuous(before, segment)) {
             if before.is_some() {
                 text.push_str("#EXT-X-DISCONTINUITY\n");
             }
@@ -151,7 +151,7 @@ pub fn playlist(timeline: &Timeline, is_growing: bool, suffix: &str) -> String {
             length % 1_000,
             name(entry)
         );
-        before = Some(piece);
+        before = Some(segment);
     }
     if !is_growing {
         text.push_str("#EXT-X-ENDLIST\n");
@@ -170,8 +170,8 @@ mod tests {
     use crate::names::read_name;
 
     #[test]
-    fn a_playlist_names_every_piece_and_where_decoders_begin_anew() {
-        let piece = |epoch, first, discontinuity| Piece {
+    fn a_playlist_names_every_segment_and_where_decoders_begin_anew() {
+        let segment = |epoch, first, discontinuity| Segment {
             wall_ms: 1_766_000_000_000 + epoch * 100_000 + first,
             epoch: Epoch(epoch),
             first,
@@ -182,13 +182,13 @@ mod tests {
             bytes: 7,
             mode: RecordMode::Append,
         };
-        let pieces = [
-            piece(1, 0, 0),
-            piece(1, 100, 0),
-            piece(1, 200, 1),
-            piece(2, 0, 2),
+        let segments = [
+            segment(1, 0, 0),
+            segment(1, 100, 0),
+            segment(1, 200, 1),
+            segment(2, 0, 2),
         ];
-        let timeline = Timeline::new(pieces);
+        let timeline = Timeline::new(segments);
         let text = playlist(&timeline, false, "?key=k");
         assert!(text.starts_with("#EXTM3U\n#EXT-X-VERSION:6\n#EXT-X-TARGETDURATION:6\n"));
         assert!(text.ends_with("#EXT-X-ENDLIST\n"));
@@ -202,7 +202,7 @@ mod tests {
         {
             let name = line.strip_suffix(".m4s?key=k").unwrap();
             let named = read_name(name).unwrap();
-            assert_eq!((named.piece, named.from), (entry.piece, entry.from));
+            assert_eq!((named.segment, named.from), (entry.segment, entry.from));
             assert_eq!(read_name(name.strip_suffix('r').unwrap()), Some(named));
         }
         assert!(!playlist(&timeline, true, "").contains("ENDLIST"));

@@ -30,7 +30,7 @@ pub use self::readiness::{Report, Unsettled, unsettled};
 pub use self::schedule::Schedule;
 use crate::catalog::Catalog;
 use crate::manifest::{Condition, Held};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::timeline::Timeline;
 
 /// The folder of another member of the cluster.
@@ -39,7 +39,7 @@ pub struct Store<'a> {
     /// The name of the origin.
     pub name: &'a str,
     /// The segments of the stream that it [offers](Held::is_offered); `None` if it does not answer.
-    pub pieces: Option<&'a [Piece]>,
+    pub segments: Option<&'a [Segment]>,
     /// Its `record.max_size` leaves no room for segments that are [dated](Held::dated_ms) before this time.
     pub evicted_before_ms: u64,
     /// Its disk takes no files.
@@ -81,7 +81,7 @@ pub struct Plan {
     /// Segments that are damaged or gone here, and of which no origin has a good copy.
     pub lost: Vec<Held>,
     /// Segments that are gone here, and are not needed.
-    pub forgotten: Vec<Piece>,
+    pub forgotten: Vec<Segment>,
 }
 
 /// A segment that must be copied.
@@ -113,12 +113,12 @@ impl Survey<'_> {
             .iter()
             .map(|it| (rank(it.name), it.name) < (rank(self.name), self.name))
             .collect();
-        let all_answer = self.others.iter().all(|it| it.pieces.is_some());
+        let all_answer = self.others.iter().all(|it| it.segments.is_some());
         let mut played = self.played(&order);
         played.retain(|it| it.held.dated_ms() >= policy.expired_before_ms);
-        let is_played = |piece| {
+        let is_played = |segment| {
             played
-                .binary_search_by_key(piece, |it| it.held.piece)
+                .binary_search_by_key(segment, |it| it.held.segment)
                 .is_ok()
         };
         let gone = self
@@ -126,8 +126,8 @@ impl Survey<'_> {
             .iter()
             .filter(|it| it.condition == Condition::Vanished);
         plan.forgotten = gone
-            .filter(|it| !is_played(&it.piece))
-            .map(|it| it.piece)
+            .filter(|it| !is_played(&it.segment))
+            .map(|it| it.segment)
             .collect();
         for Played { held, holders } in played {
             let room = self.with_room(&order, &held, &holders);
@@ -140,7 +140,7 @@ impl Survey<'_> {
             } else if holders.is_empty() && all_answer {
                 plan.lost.push(held);
             } else if held.condition == Condition::Vanished && holders.len() >= wanted {
-                plan.forgotten.push(held.piece);
+                plan.forgotten.push(held.segment);
             } else {
                 plan.fetches.push(Shortage {
                     held,
@@ -171,23 +171,25 @@ impl Survey<'_> {
 
     /// In the order of [`Self::own`].
     fn played(&self, order: &[usize]) -> Vec<Played> {
-        let own = self.own.iter().map(|held| (held.piece, Vec::new()));
-        let mut holders: BTreeMap<Piece, Vec<usize>> = own.collect();
+        let own = self.own.iter().map(|held| (held.segment, Vec::new()));
+        let mut holders: BTreeMap<Segment, Vec<usize>> = own.collect();
         for store in order {
-            for piece in self.others[*store].pieces.into_iter().flatten() {
-                holders.entry(*piece).or_default().push(*store);
+            for segment in self.others[*store].segments.into_iter().flatten() {
+                holders.entry(*segment).or_default().push(*store);
             }
         }
         let timeline = Timeline::of(self.catalog, holders.keys().copied());
         let played = timeline.entries().iter().filter_map(|entry| {
-            let index = self.own.binary_search_by_key(&entry.piece, |it| it.piece);
+            let index = self
+                .own
+                .binary_search_by_key(&entry.segment, |it| it.segment);
             Some(Played {
                 held: self.own[index.ok()?],
-                holders: holders.remove(&entry.piece)?,
+                holders: holders.remove(&entry.segment)?,
             })
         });
         let mut played: Vec<Played> = played.collect();
-        played.sort_by_key(|it| it.held.piece);
+        played.sort_by_key(|it| it.held.segment);
         played
     }
 
@@ -200,7 +202,7 @@ impl Survey<'_> {
     }
 
     fn shortage(&self, held: Held, missing: usize, mut stores: Vec<usize>) -> Shortage {
-        stores.retain(|it| self.others[*it].pieces.is_some() && !self.others[*it].is_unwritable);
+        stores.retain(|it| self.others[*it].segments.is_some() && !self.others[*it].is_unwritable);
         Shortage {
             held,
             missing,

@@ -79,7 +79,7 @@ pub const fn takes_space(held: &Held) -> bool {
 /// The date and the bytes of each segment that [takes space](takes_space).
 pub fn sizes(all: impl IntoIterator<Item = Held>) -> impl Iterator<Item = (u64, u64)> {
     let all = all.into_iter().filter(takes_space);
-    all.map(|it| (date_ms(&it), it.piece.bytes))
+    all.map(|it| (date_ms(&it), it.segment.bytes))
 }
 
 /// The time before which an origin has no room for segments with these [`sizes`]. `before` is the last result.
@@ -114,11 +114,11 @@ mod tests {
     const NOW: u64 = 1_766_000_000_000;
 
     fn held(named_ms: u64, stored_ms: u64, condition: Condition) -> Held {
-        let piece = format!("{named_ms:013}-7-0-1-0-1-0-100a.flv")
+        let segment = format!("{named_ms:013}-7-0-1-0-1-0-100a.flv")
             .parse()
             .unwrap();
         Held {
-            piece,
+            segment,
             condition,
             stored_ms,
         }

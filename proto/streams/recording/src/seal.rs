@@ -14,7 +14,7 @@ use crc_fast::{CrcAlgorithm, Digest};
 use model::StreamKey;
 
 use crate::content::{Content, Damage};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::writer::Finished;
 
 /// The FLV header with the first back-pointer.
@@ -111,7 +111,7 @@ impl Finished {
         let sum = checksum([&head[..], &back_pointer].into_iter().chain(parts));
         head.put_u32(sum);
         head.put_slice(&back_pointer);
-        self.piece.bytes += (head.len() - FILE_HEADER) as u64;
+        self.segment.bytes += (head.len() - FILE_HEADER) as u64;
         self.data.insert(0, head.freeze());
         self
     }
@@ -125,12 +125,12 @@ impl Finished {
 /// # Errors
 /// The file is damaged.
 pub fn verify(
-    piece: &Piece,
+    segment: &Segment,
     file: &[u8],
     known: impl FnOnce() -> Option<u32>,
 ) -> Result<u32, Damage> {
     let bytes = file.len() as u64;
-    if bytes != piece.bytes {
+    if bytes != segment.bytes {
         return Err(Damage::Length { bytes });
     }
     let (found, expected) = match Seal::read(file) {
@@ -143,7 +143,7 @@ pub fn verify(
     match expected {
         Some(expected) if found != expected => Err(Damage::Checksum),
         Some(_) => Ok(found),
-        None => Content::read(piece, file.into()).map(|_| found),
+        None => Content::read(segment, file.into()).map(|_| found),
     }
 }
 
@@ -175,7 +175,7 @@ mod tests {
             payload: Bytes::from_static(b"\x17\x01\0\0\0\0\0\0\x02\x65\x01"),
         };
         let (data, bytes) = encode(&[], &[frame]);
-        let piece = Piece {
+        let segment = Segment {
             wall_ms: 1_766_000_000_000,
             epoch: Epoch(9),
             first: 0,
@@ -186,7 +186,7 @@ mod tests {
             bytes,
             mode: RecordMode::Append,
         };
-        Finished { piece, data }
+        Finished { segment, data }
     }
 
     #[test]
@@ -210,24 +210,24 @@ mod tests {
         let filled = seal.provenance.fill_in(&imported).unwrap();
         assert_eq!(filled, (sealed.data.concat().into(), seal.checksum));
         assert_eq!(Provenance::new(7, &key("live/a")).fill_in(&filled.0), None);
-        let read = |it: &Finished| Content::read(&it.piece, it.data.concat()[..].into()).unwrap();
+        let read = |it: &Finished| Content::read(&it.segment, it.data.concat()[..].into()).unwrap();
         assert_eq!(read(&sealed).frames, read(&plain).frames);
         assert_eq!(read(&sealed).in_force, []);
     }
 
     #[test]
     fn every_flipped_bit_is_found_with_and_without_a_seal() {
-        for Finished { piece, data } in
+        for Finished { segment, data } in
             [plain(), plain().sealed(Provenance::new(7, &key("live/a")))]
         {
             let file = data.concat();
-            let known = verify(&piece, &file, || None).unwrap();
+            let known = verify(&segment, &file, || None).unwrap();
             for bit in 0..8 * file.len() {
                 let mut damaged = file.clone();
                 damaged[bit / 8] ^= 1 << (bit % 8);
-                assert!(verify(&piece, &damaged, || Some(known)).is_err(), "{bit}");
+                assert!(verify(&segment, &damaged, || Some(known)).is_err(), "{bit}");
             }
-            assert!(verify(&piece, &file[1..], || None).is_err());
+            assert!(verify(&segment, &file[1..], || None).is_err());
         }
     }
 }

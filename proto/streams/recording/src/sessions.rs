@@ -27,7 +27,7 @@ use crate::broadcast::{Broadcast, Part, Visibility};
 pub use crate::decisions::{Audience, Decisions, Unlabelled};
 use crate::marks::Publish;
 pub use crate::marks::{Change, Full, Inventory, Marks, Stop, TITLE_CHARS_MAX, Title};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::timeline::{Entry, Timeline};
 
 /// How long an edge uses what the origins have said about a recording. A change is acknowledged only after this time.
@@ -75,7 +75,7 @@ pub enum NoSession {
 }
 
 fn publish_of(entries: &[Entry]) -> Publish {
-    Publish::of(&entries[0].piece, &entries[entries.len() - 1].piece)
+    Publish::of(&entries[0].segment, &entries[entries.len() - 1].segment)
 }
 
 impl Grouping {
@@ -84,15 +84,15 @@ impl Grouping {
     pub fn sessions<'a>(&'a self, timeline: &'a Timeline) -> Vec<Session<'a>> {
         let decisions = &*self.decisions;
         let is_same = |a: &Entry, b: &Entry| {
-            let (a, b) = (&a.piece, &b.piece);
+            let (a, b) = (&a.segment, &b.segment);
             a.label().is_some() && a.label() == b.label() || self.group(a) == self.group(b)
         };
         let mut sessions: Vec<Session<'a>> = Vec::new();
         let (mut indexes, mut last) = (BTreeMap::new(), 0);
         let mut unlabelled: Option<Publish> = None;
         for entries in timeline.publishes().flat_map(|it| it.chunk_by(is_same)) {
-            let (publish, group) = (publish_of(entries), self.group(&entries[0].piece));
-            let broadcast = decisions.owner(&entries[0].piece);
+            let (publish, group) = (publish_of(entries), self.group(&entries[0].segment));
+            let broadcast = decisions.owner(&entries[0].segment);
             let joins = |it: Publish| decisions.marks.joins(&it, &publish, self.gap_ms);
             last = match group {
                 Some(group) => *indexes.entry(group).or_insert(sessions.len()),
@@ -111,7 +111,7 @@ impl Grouping {
             let session = &mut sessions[last];
             session.publishes.push(entries);
             for entry in entries {
-                let visibility = decisions.visibility(&entry.piece, broadcast);
+                let visibility = decisions.visibility(&entry.segment, broadcast);
                 session.visibility = session.visibility.max(visibility);
             }
             unlabelled = group.is_none().then_some(publish);
@@ -126,9 +126,12 @@ impl Grouping {
     }
 
     /// What the segments of one broadcast have in common: the tag, and the ID if there is a row.
-    fn group(&self, piece: &Piece) -> Option<(u64, Option<Epoch>)> {
-        let row = self.decisions.owner(piece).map(|it| (it.tag, Some(it.id)));
-        row.or(piece.label().map(|it| (it.tag, None)))
+    fn group(&self, segment: &Segment) -> Option<(u64, Option<Epoch>)> {
+        let row = self
+            .decisions
+            .owner(segment)
+            .map(|it| (it.tag, Some(it.id)));
+        row.or(segment.label().map(|it| (it.tag, None)))
     }
 
     /// The newest session with this ID.
@@ -168,7 +171,7 @@ impl Grouping {
         timeline: &Arc<Timeline>,
         audience: Audience,
     ) -> (Arc<Timeline>, bool) {
-        let part = |it: &Entry| self.decisions.part_for(&it.piece, audience);
+        let part = |it: &Entry| self.decisions.part_for(&it.segment, audience);
         let mut all = timeline.entries().iter();
         if !self.decisions.marks.hides_any() && all.all(|it| part(it) == Some(Part::default())) {
             return (timeline.clone(), true);
@@ -180,7 +183,7 @@ impl Grouping {
         let mut shown = Timeline::of_some(entries.filter_map(|it| part(it)?.of_entry(*it)));
         // The first media sequence number must not move while a hidden session grows.
         shown.head = timeline.head;
-        let last = |it: &Timeline| it.entries().last().map(|last| last.piece);
+        let last = |it: &Timeline| it.entries().last().map(|last| last.segment);
         let has_last = last(&shown) == last(timeline);
         (Arc::new(shown), has_last)
     }
@@ -190,7 +193,7 @@ impl Session<'_> {
     /// The ID of its broadcast, or else the epoch of its first publish.
     #[must_use]
     pub fn id(&self) -> Epoch {
-        let first = self.publishes[0][0].piece.epoch;
+        let first = self.publishes[0][0].segment.epoch;
         self.broadcast.map_or(first, |it| it.id)
     }
 
@@ -199,7 +202,10 @@ impl Session<'_> {
     pub fn ids(&self) -> Vec<Epoch> {
         // A publish that two broadcasts share names the earlier one.
         let least = self.broadcast.map_or(Epoch(0), |it| it.id);
-        let epochs = self.publishes.iter().map(|it| it[0].piece.epoch.max(least));
+        let epochs = self
+            .publishes
+            .iter()
+            .map(|it| it[0].segment.epoch.max(least));
         let mut ids: Vec<Epoch> = epochs.collect();
         ids.dedup();
         ids
@@ -212,13 +218,13 @@ impl Session<'_> {
     /// The epoch of its last publish.
     #[must_use]
     pub fn last_epoch(&self) -> Epoch {
-        self.publishes[self.publishes.len() - 1][0].piece.epoch
+        self.publishes[self.publishes.len() - 1][0].segment.epoch
     }
 
     /// When it began: milliseconds since 1970.
     #[must_use]
     pub fn began_ms(&self) -> u64 {
-        self.publishes[0][0].piece.wall_ms
+        self.publishes[0][0].segment.wall_ms
     }
 
     /// The session as a recording of its own.
@@ -232,7 +238,7 @@ impl Session<'_> {
     }
 
     fn is_unlabelled(&self) -> bool {
-        self.broadcast.is_none() && self.publishes[0][0].piece.label().is_none()
+        self.broadcast.is_none() && self.publishes[0][0].segment.label().is_none()
     }
 }
 

@@ -1,4 +1,4 @@
-//! Where pieces are in a recording.
+//! Where segments are in a recording.
 
 use std::ops::Range;
 
@@ -7,11 +7,11 @@ use model::{MediaTime, RecordMode};
 use crate::catalog::{Catalog, Head};
 pub use crate::entry::Entry;
 use crate::outline::{Folds, Outline};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
-/// A recording, as the names of its pieces describe it.
+/// A recording, as the names of its segments describe it.
 ///
-/// Several origins may have the same piece. One that ended early, because its origin lost the publisher, is covered by
+/// Several origins may have the same segment. One that ended early, because its origin lost the publisher, is covered by
 /// the longer one of the origin after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Timeline {
@@ -26,33 +26,33 @@ impl Outline {
     /// The recording as its catalog says, with the folds as entries.
     #[must_use]
     pub fn timeline(&self, catalog: &Catalog) -> Timeline {
-        Timeline::of(catalog, self.pieces.iter().copied()).with_folds(&self.folds)
+        Timeline::of(catalog, self.segments.iter().copied()).with_folds(&self.folds)
     }
 }
 
 impl Timeline {
-    /// Joins the pieces of one publish or one file, which may be in any order. Several publishes are ordered by wall time.
+    /// Joins the segments of one publish or one file, which may be in any order. Several publishes are ordered by wall time.
     #[must_use]
-    pub fn new(pieces: impl IntoIterator<Item = Piece>) -> Self {
-        Self::of(&Catalog::default(), pieces)
+    pub fn new(segments: impl IntoIterator<Item = Segment>) -> Self {
+        Self::of(&Catalog::default(), segments)
     }
 
-    /// Joins pieces that an origin has listed in the order of their recording. Wall times may disagree with that order.
+    /// Joins segments that an origin has listed in the order of their recording. Wall times may disagree with that order.
     #[must_use]
-    pub fn in_order(pieces: &[Piece]) -> Self {
+    pub fn in_order(segments: &[Segment]) -> Self {
         let mut this = Self::default();
-        for publish in pieces.chunk_by(|a, b| a.epoch == b.epoch && a.next < b.next) {
+        for publish in segments.chunk_by(|a, b| a.epoch == b.epoch && a.next < b.next) {
             this.append(publish);
         }
         this
     }
 
-    /// Joins the pieces of a recording as its catalog says.
+    /// Joins the segments of a recording as its catalog says.
     #[must_use]
-    pub fn of(catalog: &Catalog, pieces: impl IntoIterator<Item = Piece>) -> Self {
+    pub fn of(catalog: &Catalog, segments: impl IntoIterator<Item = Segment>) -> Self {
         let mut this = Self::default();
-        for session in catalog.arrange(pieces) {
-            this.append(&session.pieces);
+        for session in catalog.arrange(segments) {
+            this.append(&session.segments);
         }
         this
     }
@@ -68,43 +68,43 @@ impl Timeline {
     }
 
     /// `first` begins a publish.
-    fn add_gap(&mut self, first: &Piece) {
+    fn add_gap(&mut self, first: &Segment) {
         if first.mode == RecordMode::AppendWithGap
             && let Some(last) = self.entries.last()
         {
-            let ended = last.piece.wall_ms + last.piece.duration_ms;
+            let ended = last.segment.wall_ms + last.segment.duration_ms;
             self.duration_ms += first.wall_ms.saturating_sub(ended);
         }
     }
 
-    fn append(&mut self, publish: &[Piece]) {
+    fn append(&mut self, publish: &[Segment]) {
         let first = publish[0];
         self.add_gap(&first);
         let mut next = first.first;
         let mut ends = first.time;
-        for piece in publish {
-            if piece.next <= next {
+        for segment in publish {
+            if segment.next <= next {
                 continue;
             }
-            let is_covered = piece.first < next;
-            let time = if is_covered { ends } else { piece.time };
+            let is_covered = segment.first < next;
+            let time = if is_covered { ends } else { segment.time };
             let entry = Entry {
-                piece: *piece,
+                segment: *segment,
                 position_ms: self.duration_ms,
-                from: piece.first.max(next),
+                from: segment.first.max(next),
                 time,
                 until: None,
                 folded: 0,
             };
             self.entries.push(entry);
-            next = piece.next;
-            ends = MediaTime(piece.time.0 + piece.duration_ms);
+            next = segment.next;
+            ends = MediaTime(segment.time.0 + segment.duration_ms);
             self.duration_ms += ends.0.saturating_sub(time.0);
             self.bytes += entry.bytes();
         }
     }
 
-    /// The pieces, in order.
+    /// The segments, in order.
     #[must_use]
     pub fn entries(&self) -> &[Entry] {
         &self.entries
@@ -115,7 +115,7 @@ impl Timeline {
     pub fn with_folds(mut self, folds: &Folds) -> Self {
         if !folds.is_empty() {
             for entry in &mut self.entries {
-                entry.folded = folds.get(&entry.piece).copied().unwrap_or(0);
+                entry.folded = folds.get(&entry.segment).copied().unwrap_or(0);
             }
         }
         self
@@ -126,8 +126,8 @@ impl Timeline {
     pub fn outline(&self) -> Outline {
         let folds = self.entries.iter().filter(|it| it.is_fold());
         Outline {
-            pieces: self.entries.iter().map(|it| it.piece).collect(),
-            folds: folds.map(|it| (it.piece, it.folded)).collect(),
+            segments: self.entries.iter().map(|it| it.segment).collect(),
+            folds: folds.map(|it| (it.segment, it.folded)).collect(),
         }
     }
 
@@ -158,16 +158,16 @@ impl Timeline {
     /// The segments of each publish, the oldest first. Frame numbers begin anew if two logs have granted the same epoch.
     pub(crate) fn publishes(&self) -> impl Iterator<Item = &[Entry]> {
         self.entries
-            .chunk_by(|a, b| a.piece.epoch == b.piece.epoch && a.piece.next <= b.from)
+            .chunk_by(|a, b| a.segment.epoch == b.segment.epoch && a.segment.next <= b.from)
     }
 
     /// Some segments of a recording, in order, as a recording of their own.
     pub(crate) fn of_some(entries: impl IntoIterator<Item = Entry>) -> Self {
         let mut this = Self::default();
         for mut entry in entries {
-            let before = this.entries.last().map(|last| last.piece);
-            if before.is_some_and(|it| it.epoch != entry.piece.epoch || it.next > entry.from) {
-                this.add_gap(&entry.piece);
+            let before = this.entries.last().map(|last| last.segment);
+            if before.is_some_and(|it| it.epoch != entry.segment.epoch || it.next > entry.from) {
+                this.add_gap(&entry.segment);
             }
             entry.position_ms = this.duration_ms;
             this.duration_ms = this.duration_ms.max(entry.end_ms());
@@ -206,11 +206,14 @@ impl Timeline {
     /// Differs if the recording has grown, or was replaced by one of the same size.
     #[must_use]
     pub fn version(&self) -> u64 {
-        let first = self.entries.first().map_or(0, |first| first.piece.wall_ms);
+        let first = self
+            .entries
+            .first()
+            .map_or(0, |first| first.segment.wall_ms);
         self.bytes ^ first.rotate_left(24)
     }
 
-    /// The index of the piece at a place of the recording; behind its end, the last one.
+    /// The index of the segment at a place of the recording; behind its end, the last one.
     #[must_use]
     pub fn find(&self, position_ms: u64) -> usize {
         let behind = |entry: &Entry| entry.position_ms <= position_ms;
@@ -226,9 +229,9 @@ mod tests {
 
     const NOW: u64 = 1_766_000_000_000;
 
-    /// A piece with a frame every 10 ms.
-    fn piece(epoch: u64, began: u64, first: u64, next: u64, mode: RecordMode) -> Piece {
-        Piece {
+    /// A segment with a frame every 10 ms.
+    fn segment(epoch: u64, began: u64, first: u64, next: u64, mode: RecordMode) -> Segment {
+        Segment {
             wall_ms: NOW + began + first * 10,
             epoch: Epoch(epoch),
             first,
@@ -244,28 +247,28 @@ mod tests {
     fn places(timeline: &Timeline) -> Vec<(u64, u64, u64)> {
         let entries = timeline.entries().iter();
         entries
-            .map(|entry| (entry.piece.epoch.0, entry.from, entry.position_ms))
+            .map(|entry| (entry.segment.epoch.0, entry.from, entry.position_ms))
             .collect()
     }
 
     #[test]
     fn a_listed_order_holds_against_wall_times() {
-        let end_of_first = Piece {
+        let end_of_first = Segment {
             wall_ms: 9_000,
-            ..piece(7, 0, 600, 1_200, RecordMode::Append)
+            ..segment(7, 0, 600, 1_200, RecordMode::Append)
         };
-        let second = Piece {
+        let second = Segment {
             wall_ms: 8_500,
-            ..piece(9, 0, 0, 600, RecordMode::Append)
+            ..segment(9, 0, 0, 600, RecordMode::Append)
         };
         let timeline = Timeline::in_order(&[end_of_first, second]);
         assert_eq!(places(&timeline), [(7, 600, 0), (9, 0, 6_000)]);
     }
 
     #[test]
-    fn pieces_of_several_origins_are_one_recording() {
-        let of = |first, next| piece(7, 0, first, next, RecordMode::Replace);
-        let pieces = [
+    fn segments_of_several_origins_are_one_recording() {
+        let of = |first, next| segment(7, 0, first, next, RecordMode::Replace);
+        let segments = [
             of(600, 1_200),
             of(0, 600),
             // The first owner lost the publisher here, and the next one began in the middle.
@@ -274,7 +277,7 @@ mod tests {
             of(600, 1_200),
             of(600, 700),
         ];
-        let timeline = Timeline::new(pieces);
+        let timeline = Timeline::new(segments);
         let expected = [
             (7, 0, 0),
             (7, 600, 6_000),
@@ -294,8 +297,8 @@ mod tests {
         use RecordMode::{Append, AppendWithGap, Replace};
         let of = |modes: [RecordMode; 3]| {
             let began = [(9, 0), (10, 10_000), (12, 30_000)].into_iter().zip(modes);
-            let pieces = began.map(|((epoch, began), mode)| piece(epoch, began, 0, 600, mode));
-            places(&Timeline::new(pieces))
+            let segments = began.map(|((epoch, began), mode)| segment(epoch, began, 0, 600, mode));
+            places(&Timeline::new(segments))
         };
         assert_eq!(of([Replace, Replace, Append]), [(10, 0, 0), (12, 0, 6_000)]);
         assert_eq!(of([Append, Append, Replace]), [(12, 0, 0)]);
@@ -307,15 +310,15 @@ mod tests {
     #[test]
     fn a_publish_alone_begins_at_zero_and_has_only_its_segments() {
         let mode = RecordMode::AppendWithGap;
-        let pieces = [
+        let segments = [
             (9, 0, 0),
             (12, 90_000, 0),
             (12, 90_000, 600),
             (15, 200_000, 0),
         ];
-        let pieces =
-            pieces.map(|(epoch, began, first)| piece(epoch, began, first, first + 600, mode));
-        let timeline = Timeline::new(pieces);
+        let segments =
+            segments.map(|(epoch, began, first)| segment(epoch, began, first, first + 600, mode));
+        let timeline = Timeline::new(segments);
         let alone = timeline
             .publishes()
             .map(|it| Timeline::of_some(it.to_vec()));
@@ -327,11 +330,11 @@ mod tests {
 
     #[test]
     fn publishes_of_a_cluster_that_was_founded_anew_are_kept_apart() {
-        let old = [0, 600].map(|first| piece(3, 0, first, first + 600, RecordMode::Append));
-        let new = [0, 600].map(|first| piece(3, 900_000, first, first + 600, RecordMode::Append));
+        let old = [0, 600].map(|first| segment(3, 0, first, first + 600, RecordMode::Append));
+        let new = [0, 600].map(|first| segment(3, 900_000, first, first + 600, RecordMode::Append));
         let timeline = Timeline::new(new.into_iter().chain(old));
         assert_eq!(timeline.duration_ms(), 24_000);
-        let walls = timeline.entries().iter().map(|entry| entry.piece.wall_ms);
+        let walls = timeline.entries().iter().map(|entry| entry.segment.wall_ms);
         assert!(walls.is_sorted());
     }
 }

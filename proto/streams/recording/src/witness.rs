@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use model::Epoch;
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// Wall times before release 0.4.0, the first that had private channels and hidden sessions. Earlier ones are those of a clock that was not set.
 const BEFORE_PRIVACY_MS: Range<u64> = 1_000_000_000_000..1_798_946_627_000;
@@ -27,15 +27,15 @@ pub struct Witnessed {
 }
 
 impl Witnessed {
-    pub(crate) fn has(&self, piece: &Piece) -> bool {
-        let is_dated_before = piece.wall_ms < self.until_ms;
-        let is_from_before = match piece.is_imported() {
+    pub(crate) fn has(&self, segment: &Segment) -> bool {
+        let is_dated_before = segment.wall_ms < self.until_ms;
+        let is_from_before = match segment.is_imported() {
             true => is_dated_before || !self.doubts_imports,
-            false => is_dated_before && piece.epoch <= self.last || piece.epoch <= self.since,
+            false => is_dated_before && segment.epoch <= self.last || segment.epoch <= self.since,
         };
         is_from_before
-            || piece.wall_ms >= self.start_ms
-            || BEFORE_PRIVACY_MS.contains(&piece.wall_ms)
+            || segment.wall_ms >= self.start_ms
+            || BEFORE_PRIVACY_MS.contains(&segment.wall_ms)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Cuts a stream into pieces. An origin has one for each publish that it records.
+//! Cuts a stream into segments. An origin has one for each publish that it records.
 
 mod data;
 
@@ -15,12 +15,14 @@ use segment::limits::LEAP_MS;
 use segment::{Cut, timeline};
 
 use self::data::Messages;
-use crate::limits::{LONG_SEGMENT_MS, PIECE_BYTES_MAX, PIECE_MS_MAX, PIECE_SEGMENTS, START_MS};
+use crate::limits::{
+    HLS_SEGMENTS_PER_SEGMENT, LONG_SEGMENT_MS, SEGMENT_BYTES_MAX, SEGMENT_MS_MAX, START_MS,
+};
 use crate::metadata::{NAME, SET};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::span::Span;
 
-/// Makes the pieces of a publish. See the [crate's documentation](crate). Their frames have the times of the
+/// Makes the segments of a publish. See the [crate's documentation](crate). Their frames have the times of the
 /// [timeline](segment::timeline), so no reader has to know of jumps.
 #[derive(Debug)]
 pub struct Writer {
@@ -32,18 +34,18 @@ pub struct Writer {
     timeline: timeline::Reader,
     /// The newest cut, and its time.
     cut: Option<(Cut, MediaTime)>,
-    /// The last frame of one track, and its milliseconds so far, while no piece has begun.
+    /// The last frame of one track, and its milliseconds so far, while no segment has begun.
     waiting: Option<(Kind, MediaTime, u64)>,
     open: Option<Open>,
-    /// The piece that is being made, while the publish has had only data messages.
+    /// The segment that is being made, while the publish has had only data messages.
     messages: Option<Messages>,
-    /// All frames of the publish have come, and none has begun a piece.
+    /// All frames of the publish have come, and none has begun a segment.
     is_at_start: bool,
     /// The first frame of the newest broadcast that has begun within the publish, or 0.
     border: u64,
 }
 
-/// The piece that is being made.
+/// The segment that is being made.
 #[derive(Debug)]
 struct Open {
     at: Position,
@@ -56,11 +58,11 @@ struct Open {
     bytes: usize,
 }
 
-/// A finished piece.
+/// A finished segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finished {
     /// Its name.
-    pub piece: Piece,
+    pub segment: Segment,
     /// The content of its file, in parts that share the memory of the stream.
     pub data: Vec<Bytes>,
 }
@@ -90,18 +92,18 @@ impl Writer {
         }
     }
 
-    /// Another broadcast has begun with this frame. A piece with frames of both is as closed as either, so that piece ends at
+    /// Another broadcast has begun with this frame. A segment with frames of both is as closed as either, so that segment ends at
     /// the next segment of HLS.
     pub const fn set_border(&mut self, first_frame: u64) {
         self.border = first_frame;
     }
 
-    /// Takes the next frame, at `now_ms`: milliseconds since 1970. Returns the piece that ends before it.
+    /// Takes the next frame, at `now_ms`: milliseconds since 1970. Returns the segment that ends before it.
     pub fn push(&mut self, item: &Sequenced, now_ms: u64) -> Option<Finished> {
         let Sequenced { at, frame } = item;
         let mut finished = None;
         if self.next.is_some_and(|next| next != *at) {
-            // Frames are missing. What there is of the piece is kept.
+            // Frames are missing. What there is of the segment is kept.
             finished = self.end();
         }
         let frame = &Frame {
@@ -141,7 +143,7 @@ impl Writer {
         if let Some(cut) = cut {
             self.cut = Some((cut, frame.time));
             if let Some(open) = self.open.as_mut().filter(|open| open.cut.is_none()) {
-                // The clock of the publisher's edge dates all pieces of a publish.
+                // The clock of the publisher's edge dates all segments of a publish.
                 let length = frame.time.0.saturating_sub(open.time.0);
                 open.wall_ms = cut.recorded_ms().saturating_sub(length.max(1));
             }
@@ -167,8 +169,8 @@ impl Writer {
             }
             (Some(open), None) if is_media => {
                 let is_long =
-                    open.cut.is_none() && frame.time.0.abs_diff(open.time.0) >= PIECE_MS_MAX;
-                is_long || open.bytes >= PIECE_BYTES_MAX
+                    open.cut.is_none() && frame.time.0.abs_diff(open.time.0) >= SEGMENT_MS_MAX;
+                is_long || open.bytes >= SEGMENT_BYTES_MAX
             }
             (None | Some(_), None) => false,
         };
@@ -217,13 +219,13 @@ impl Writer {
         finished
     }
 
-    /// Returns a piece of data messages that has waited long enough. Call it about every second, also if no frame has come.
+    /// Returns a segment of data messages that has waited long enough. Call it about every second, also if no frame has come.
     pub fn flush(&mut self, now_ms: u64) -> Option<Finished> {
         let messages = self.messages.take_if(|it| it.is_due(now_ms))?;
         Some(messages.finished(self.mode))
     }
 
-    /// No frame follows: returns the last piece.
+    /// No frame follows: returns the last segment.
     pub fn end(&mut self) -> Option<Finished> {
         let messages = self.messages.take().map(|it| it.finished(self.mode));
         let finished = self.finish(None).or(messages);
@@ -234,7 +236,7 @@ impl Writer {
         finished
     }
 
-    /// What there is of the piece that is being made, as a piece. A later one with more frames takes its place.
+    /// What there is of the segment that is being made, as a segment. A later one with more frames takes its place.
     #[must_use]
     pub fn so_far(&self) -> Option<Finished> {
         match &self.messages {
@@ -249,20 +251,20 @@ impl Writer {
         self.next
     }
 
-    /// Whether a piece is being made.
+    /// Whether a segment is being made.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.open.is_some() || self.messages.is_some()
     }
 
-    /// Ends the piece before a frame with this time.
+    /// Ends the segment before a frame with this time.
     fn finish(&mut self, next: Option<MediaTime>) -> Option<Finished> {
         self.open.take()?.finished(next, self.mode)
     }
 }
 
 impl Open {
-    /// The piece, if it ends before a frame with this time; `None` if there is no media.
+    /// The segment, if it ends before a frame with this time; `None` if there is no media.
     fn finished(&self, next: Option<MediaTime>, mode: RecordMode) -> Option<Finished> {
         let (mut span, mut cut) = (Span::default(), self.cut);
         for frame in &self.frames {
@@ -281,7 +283,7 @@ impl Open {
         let next = next.filter(|next| is_closed || next.0.abs_diff(newest.0) < LEAP_MS);
         let duration_ms = span.duration_ms(time, next, cut.and_then(|cut| cut.step_ms()))?;
         let (data, bytes) = encode(&self.in_force, &self.frames);
-        let piece = Piece {
+        let segment = Segment {
             wall_ms: self.wall_ms,
             epoch: self.at.epoch,
             first: self.at.seq,
@@ -292,13 +294,14 @@ impl Open {
             bytes,
             mode,
         };
-        Some(Finished { piece, data })
+        Some(Finished { segment, data })
     }
 
-    /// Whether another piece begins with this segment. It depends on the segment, and not on when the recording began.
+    /// Whether another recording segment begins with this HLS segment. That depends on the cut, and not on when the recording began.
     fn ends_before(&self, cut: &Cut) -> bool {
         self.cut.is_none_or(|first| {
-            let is_due = first.number / PIECE_SEGMENTS != cut.number / PIECE_SEGMENTS
+            let is_due = first.number / HLS_SEGMENTS_PER_SEGMENT
+                != cut.number / HLS_SEGMENTS_PER_SEGMENT
                 || cut.longest_ms > LONG_SEGMENT_MS;
             first.discontinuity != cut.discontinuity || is_due && cut.is_major()
         })

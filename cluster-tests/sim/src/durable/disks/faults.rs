@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flv::file::Writer;
 use model::{Epoch, MediaTime, RecordMode};
 use recording::seal::{Provenance, Seal};
-use recording::{Finished, Piece};
+use recording::{Finished, Segment};
 
 use super::{HOUR_MS, OTHER, Truth, World};
 use crate::durable::log::ORIGINS;
@@ -55,8 +55,8 @@ impl World<'_> {
             54..62 => {
                 let played = self.played();
                 if !played.is_empty() {
-                    let piece = played[self.dice.below(played.len())];
-                    self.serve(&piece)?;
+                    let segment = played[self.dice.below(played.len())];
+                    self.serve(&segment)?;
                 }
             }
             62..68 => Driver::new(self, origin).retain()?,
@@ -79,7 +79,7 @@ impl World<'_> {
             let payload = [&b"\x17\x01\0\0\0"[..], &self.dice.draw().to_be_bytes()].concat();
             let tag = Writer::tag(9, time as u32, &payload).unwrap();
             let data: Vec<Bytes> = vec![Writer::header(false, true), tag];
-            let piece = Piece {
+            let segment = Segment {
                 wall_ms: began_ms + time,
                 epoch,
                 first: number,
@@ -94,7 +94,7 @@ impl World<'_> {
                     RecordMode::Append
                 },
             };
-            let finished = Finished { piece, data };
+            let finished = Finished { segment, data };
             match sealed_by {
                 Some(log) => finished.sealed(Provenance::new(log, &self.origins.key)),
                 None => finished,
@@ -110,7 +110,7 @@ impl World<'_> {
             arrived_ms: self.origins.now_ms,
             is_ended: false,
         };
-        self.truth.insert(finished.piece, truth);
+        self.truth.insert(finished.segment, truth);
         finished.data.concat()
     }
 
@@ -130,20 +130,20 @@ impl World<'_> {
             self.origins.now_ms.saturating_add_signed(edge_ms),
             Some(THIS),
         );
-        if segments[0].piece.mode == RecordMode::Replace {
+        if segments[0].segment.mode == RecordMode::Replace {
             self.end(|_| true);
         }
         let is_noted = self.dice.in_thousand(850);
         for finished in segments {
-            let (piece, content) = (finished.piece, self.arrive(&finished, THIS));
+            let (segment, content) = (finished.segment, self.arrive(&finished, THIS));
             self.note(format_args!(
-                "origin-{origin} records {piece}, noted: {is_noted}"
+                "origin-{origin} records {segment}, noted: {is_noted}"
             ));
             let checksum = Seal::read(&content).map(|seal| seal.checksum);
             let stored_ms = self.origins.now_ms.saturating_add_signed(ahead_ms);
-            self.origins.disks[origin].put(piece, content, stored_ms, checksum);
+            self.origins.disks[origin].put(segment, content, stored_ms, checksum);
             if is_noted {
-                self.catalog.note_stored(&piece);
+                self.catalog.note_stored(&segment);
                 self.version.0 += 1;
             }
         }
@@ -172,9 +172,9 @@ impl World<'_> {
             let content = self.arrive(&finished, log);
             self.note(format_args!(
                 "origin-{origin} gets {} of {sealed_by:?}",
-                finished.piece
+                finished.segment
             ));
-            self.origins.disks[origin].put(finished.piece, content, self.origins.now_ms, None);
+            self.origins.disks[origin].put(finished.segment, content, self.origins.now_ms, None);
         }
     }
 
@@ -195,18 +195,18 @@ impl World<'_> {
     fn damage(&mut self, origin: usize) {
         let disk = &mut self.origins.disks[origin];
         // Damage to a file without a seal cannot be found before its checksum is known.
-        let has_checksum = |piece: &Piece| {
-            Seal::read(&self.truth[piece].content).is_some()
-                || disk.manifest.checksum(piece).is_some()
+        let has_checksum = |segment: &Segment| {
+            Seal::read(&self.truth[segment].content).is_some()
+                || disk.manifest.checksum(segment).is_some()
         };
-        let all: Vec<Piece> = disk.files.keys().copied().filter(has_checksum).collect();
+        let all: Vec<Segment> = disk.files.keys().copied().filter(has_checksum).collect();
         if all.is_empty() {
             return;
         }
-        let (piece, kind) = (all[self.dice.below(all.len())], self.dice.below(4));
+        let (segment, kind) = (all[self.dice.below(all.len())], self.dice.below(4));
         let (is_claimed, file) = (
-            disk.manifest.checksum(&piece).is_some(),
-            disk.files.get_mut(&piece).unwrap(),
+            disk.manifest.checksum(&segment).is_some(),
+            disk.files.get_mut(&segment).unwrap(),
         );
         // Without a claim, only the seal tells whose file it is.
         let from = if is_claimed {
@@ -221,7 +221,7 @@ impl World<'_> {
         match (kind, file.content.get_mut(at)) {
             (0 | 1, Some(byte)) => *byte ^= 1 << self.dice.below(8),
             (2, _) => file.content.truncate(at),
-            _ => return drop(disk.files.remove(&piece)),
+            _ => return drop(disk.files.remove(&segment)),
         }
         file.has_rotted = kind == 0;
         if !file.has_rotted {
@@ -230,7 +230,7 @@ impl World<'_> {
         }
         self.counts.damaged += 1;
         self.note(format_args!(
-            "{piece} is damaged at origin-{origin} in way {kind}"
+            "{segment} is damaged at origin-{origin} in way {kind}"
         ));
     }
 

@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use model::StreamKey;
 use recording::manifest::{Change, File, Held, Manifest};
 use recording::seal::{self, Seal};
-use recording::{Owner, Piece};
+use recording::{Owner, Segment};
 
 use super::{NEIGHBOUR, THIS};
 
 #[derive(Default)]
 pub(crate) struct Disk {
-    pub(crate) files: BTreeMap<Piece, Stored>,
+    pub(crate) files: BTreeMap<Segment, Stored>,
     pub(crate) manifest: Manifest,
     /// Another cluster runs on this folder, too.
     pub(crate) is_shared: bool,
@@ -41,7 +41,7 @@ impl Disk {
     /// `checksum` is given if an origin vouches for the file.
     pub(crate) fn put(
         &mut self,
-        piece: Piece,
+        segment: Segment,
         content: Vec<u8>,
         stored_ms: u64,
         checksum: Option<u32>,
@@ -54,21 +54,21 @@ impl Disk {
             stored_ms,
             has_rotted: false,
         };
-        self.files.insert(piece, file);
+        self.files.insert(segment, file);
         if let Some(checksum) = checksum {
-            self.note(&piece, Change::Verified { checksum, stamp });
+            self.note(&segment, Change::Verified { checksum, stamp });
         }
     }
 
-    pub(crate) fn note(&mut self, piece: &Piece, change: Change) {
+    pub(crate) fn note(&mut self, segment: &Segment, change: Change) {
         if !self.is_read_only {
-            self.manifest.apply(piece, change);
+            self.manifest.apply(segment, change);
         }
     }
 
     pub(crate) fn survey(&self, now_ms: u64) -> Vec<Held> {
-        let files = self.files.iter().map(|(piece, it)| File {
-            piece: *piece,
+        let files = self.files.iter().map(|(segment, it)| File {
+            segment: *segment,
             bytes: it.content.len() as u64,
             stamp: it.stamp,
             stored_ms: it.stored_ms,
@@ -77,38 +77,38 @@ impl Disk {
     }
 
     /// A verified file with its checksum. The manifest gets the result.
-    pub(crate) fn read(&mut self, piece: &Piece) -> Option<(Vec<u8>, u32)> {
-        let file = self.files.get_mut(piece)?;
+    pub(crate) fn read(&mut self, segment: &Segment) -> Option<(Vec<u8>, u32)> {
+        let file = self.files.get_mut(segment)?;
         file.has_rotted &= self.is_read_only;
-        let verified = seal::verify(piece, &file.content, || self.manifest.checksum(piece));
+        let verified = seal::verify(segment, &file.content, || self.manifest.checksum(segment));
         let (stamp, content) = (file.stamp, file.content.clone());
         let result = match verified {
             Ok(checksum) => Change::Verified { checksum, stamp },
             Err(_) => Change::Damaged { stamp },
         };
-        if self.manifest.is_changed_by(piece, result) {
-            self.note(piece, result);
+        if self.manifest.is_changed_by(segment, result) {
+            self.note(segment, result);
         }
         Some((content, verified.ok()?))
     }
 
     /// Verifies and stores another origin's file. Returns whether that worked.
-    pub(crate) fn put_copy(&mut self, piece: Piece, content: Vec<u8>, stored_ms: u64) -> bool {
-        let verified = seal::verify(&piece, &content, || self.manifest.checksum(&piece));
+    pub(crate) fn put_copy(&mut self, segment: Segment, content: Vec<u8>, stored_ms: u64) -> bool {
+        let verified = seal::verify(&segment, &content, || self.manifest.checksum(&segment));
         let checksum = verified.ok().filter(|_| self.takes_files());
         if checksum.is_some() {
-            self.put(piece, content, stored_ms, checksum);
+            self.put(segment, content, stored_ms, checksum);
         }
         checksum.is_some()
     }
 
     /// The Raft log in the seal of a file.
-    pub(crate) fn sealed_by(&self, key: &StreamKey, piece: &Piece) -> Option<u64> {
-        Seal::read(&self.files.get(piece)?.content)?.log_of(key)
+    pub(crate) fn sealed_by(&self, key: &StreamKey, segment: &Segment) -> Option<u64> {
+        Seal::read(&self.files.get(segment)?.content)?.log_of(key)
     }
 
-    pub(crate) fn owner(&self, key: &StreamKey, piece: &Piece) -> Owner {
+    pub(crate) fn owner(&self, key: &StreamKey, segment: &Segment) -> Owner {
         let neighbours: &[u64] = if self.is_shared { &[NEIGHBOUR] } else { &[] };
-        Owner::of(self.sealed_by(key, piece), THIS, neighbours)
+        Owner::of(self.sealed_by(key, segment), THIS, neighbours)
     }
 }

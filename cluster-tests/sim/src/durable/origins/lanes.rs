@@ -238,8 +238,8 @@ impl<'a> Driver<'a> {
                 Ok(Answer::Done)
             }
             Step::Survey(_) => Ok(Answer::Survey(self.survey())),
-            Step::Remove(_, pieces) | Step::Discard(_, pieces) => {
-                self.remove(&pieces, *cause)?.map(|_| Answer::Done)
+            Step::Remove(_, segments) | Step::Discard(_, segments) => {
+                self.remove(&segments, *cause)?.map(|_| Answer::Done)
             }
             Step::Redate(..) => return Err("the clocks of the simulator are set".to_owned()),
             Step::EmptyTrash { .. } => Ok(Answer::Done),
@@ -307,7 +307,7 @@ impl<'a> Driver<'a> {
                 let own = self.survey().into_iter();
                 let cared = own.filter(|it| work > Work::Tidy && Digest::of(&[*it]).needs_care);
                 let mut days = pass.due_days();
-                days.extend(cared.map(|it| Day::of(&it.piece)));
+                days.extend(cared.map(|it| Day::of(&it.segment)));
                 running.passes = days
                     .into_iter()
                     .map(|it| Pass::day(self.setup(), work, it))

@@ -8,7 +8,7 @@ use recording::repair::pass::{
     Answer, Before, Event, Extent, Inventory, Place, Setup, Step, Tally, Work, outlined,
 };
 use recording::repair::{Fault, Pass};
-use recording::{Evidence, Owner, Piece};
+use recording::{Evidence, Owner, Segment};
 
 use super::{Cause, Disk, Driver, START_MS, THIS};
 use crate::durable::log::ORIGINS;
@@ -20,18 +20,18 @@ type Checked<T> = Result<Result<T, Fault>, String>;
 fn narrowed(mut answer: Answer, pass: &mut Pass) -> Answer {
     let (is_outline, walls) = (pass.extent() == Extent::Outline, pass.extent().walls());
     let mut narrow = |held: &mut Vec<Held>| {
-        held.retain(|it| walls.contains(&it.piece.wall_ms));
+        held.retain(|it| walls.contains(&it.segment.wall_ms));
         if is_outline {
             let Summary {
                 outline, damaged, ..
             } = Summary::of(held);
-            *held = outlined(outline.pieces, damaged.as_slice());
+            *held = outlined(outline.segments, damaged.as_slice());
             pass.add_folds(outline.folds);
         }
     };
     match &mut answer {
         Answer::Survey(own) => narrow(own),
-        Answer::Listed(pieces) => pieces.retain(|it| walls.contains(&it.wall_ms)),
+        Answer::Listed(segments) => segments.retain(|it| walls.contains(&it.wall_ms)),
         Answer::Folders { others, own } => {
             narrow(own);
             for other in others.iter_mut().flatten() {
@@ -126,54 +126,56 @@ impl Driver<'_> {
             Step::List(Place::Folder) => {
                 Ok(Answer::Listed(self.disk().files.keys().copied().collect()))
             }
-            Step::ReadOwner(Place::Folder, piece) => Ok(Answer::Owner(Owner::of(
-                self.disk().sealed_by(&key, &piece),
+            Step::ReadOwner(Place::Folder, segment) => Ok(Answer::Owner(Owner::of(
+                self.disk().sealed_by(&key, &segment),
                 THIS,
                 &[],
             ))),
-            Step::ClaimFiles(pieces) => {
-                let is_ours = |disk: &Disk, it: &Piece| {
+            Step::ClaimFiles(segments) => {
+                let is_ours = |disk: &Disk, it: &Segment| {
                     disk.files.contains_key(it) && disk.owner(&key, it) != Owner::Neighbour
                 };
-                let claimed = self.note_all(&pieces, Change::Claimed, is_ours);
+                let claimed = self.note_all(&segments, Change::Claimed, is_ours);
                 claimed.map(|()| Answer::Survey(self.survey()))
             }
-            Step::Forget(pieces) => {
-                let is_gone = |disk: &Disk, it: &Piece| !disk.files.contains_key(it);
-                self.note_all(&pieces, Change::Removed, is_gone).map(done)
+            Step::Forget(segments) => {
+                let is_gone = |disk: &Disk, it: &Segment| !disk.files.contains_key(it);
+                self.note_all(&segments, Change::Removed, is_gone).map(done)
             }
             Step::Fetch(held, from) => self
                 .fetch(&held, from as usize - 1)
                 .ok_or(Fault::Cluster)
                 .map(done),
-            Step::ReadFile(piece) if !self.disk().files.contains_key(&piece) => Err(Fault::Cluster),
-            Step::ReadFile(piece) => {
-                Ok(Answer::File(self.disk().read(&piece).map(|it| it.0.into())))
+            Step::ReadFile(segment) if !self.disk().files.contains_key(&segment) => {
+                Err(Fault::Cluster)
             }
+            Step::ReadFile(segment) => Ok(Answer::File(
+                self.disk().read(&segment).map(|it| it.0.into()),
+            )),
             Step::Send(held, to, file) => {
                 let to = self.reach(to as usize - 1);
                 to.and_then(|mut it| it.receive(&held, file.into()))
                     .ok_or(Fault::Cluster)
                     .map(done)
             }
-            Step::ReadEvidence(Place::Folder, pieces) => {
+            Step::ReadEvidence(Place::Folder, segments) => {
                 let disk = self.disk();
-                let evidence = |piece| Evidence {
-                    owner: disk.owner(&key, &piece),
-                    is_claimed: disk.manifest.has(&piece),
+                let evidence = |segment| Evidence {
+                    owner: disk.owner(&key, &segment),
+                    is_claimed: disk.manifest.has(&segment),
                     claims_since_ms: START_MS,
                     may_be_shared: false,
                 };
                 Ok(Answer::Evidence(
-                    pieces.into_iter().map(|it| (it, evidence(it))).collect(),
+                    segments.into_iter().map(|it| (it, evidence(it))).collect(),
                 ))
             }
-            Step::Discard(Place::Folder, pieces) => {
-                self.remove(&pieces, Cause::Verdict)?.map(Answer::Removed)
+            Step::Discard(Place::Folder, segments) => {
+                self.remove(&segments, Cause::Verdict)?.map(Answer::Removed)
             }
-            Step::Verify(piece) => {
+            Step::Verify(segment) => {
                 let disk = self.disk();
-                let is_whole = !disk.files.contains_key(&piece) || disk.read(&piece).is_some();
+                let is_whole = !disk.files.contains_key(&segment) || disk.read(&segment).is_some();
                 let took = Duration::ZERO;
                 Ok(Answer::Verified { is_whole, took })
             }
@@ -201,35 +203,35 @@ impl Driver<'_> {
     }
 
     fn fetch(&mut self, held: &Held, from: usize) -> Option<()> {
-        let (content, _) = self.reach(from)?.disk().read(&held.piece)?;
-        let stored_ms = held.stored_ms.max(held.piece.wall_ms);
+        let (content, _) = self.reach(from)?.disk().read(&held.segment)?;
+        let stored_ms = held.stored_ms.max(held.segment.wall_ms);
         self.disk()
-            .put_copy(held.piece, content, stored_ms)
+            .put_copy(held.segment, content, stored_ms)
             .then_some(())
     }
 
     fn receive(&mut self, held: &Held, content: Vec<u8>) -> Option<()> {
         self.disk()
-            .put_copy(held.piece, content, held.stored_ms)
+            .put_copy(held.segment, content, held.stored_ms)
             .then_some(())?;
         let (key, catalog) = (self.key(), self.world.row(self.origin).catalog);
-        if !catalog.garbage([held.piece]).is_empty() {
+        if !catalog.garbage([held.segment]).is_empty() {
             self.schedule().queue(&key, Work::Tidy);
         }
         Some(())
     }
 
     /// Returns how many of the files were there.
-    pub(super) fn remove(&mut self, pieces: &[Piece], cause: Cause) -> Checked<u64> {
-        let mut present = pieces.to_vec();
+    pub(super) fn remove(&mut self, segments: &[Segment], cause: Cause) -> Checked<u64> {
+        let mut present = segments.to_vec();
         present.retain(|it| self.disk().files.contains_key(it));
-        for piece in &present {
-            self.world.check_removal(self.origin, piece, cause)?;
+        for segment in &present {
+            self.world.check_removal(self.origin, segment, cause)?;
         }
         Ok(self.writable().map(|disk| {
-            for piece in pieces {
-                disk.files.remove(piece);
-                disk.note(piece, Change::Removed);
+            for segment in segments {
+                disk.files.remove(segment);
+                disk.note(segment, Change::Removed);
             }
             present.len() as u64
         }))
@@ -237,14 +239,14 @@ impl Driver<'_> {
 
     fn note_all(
         &mut self,
-        pieces: &[Piece],
+        segments: &[Segment],
         change: Change,
-        applies: impl Fn(&Disk, &Piece) -> bool,
+        applies: impl Fn(&Disk, &Segment) -> bool,
     ) -> Result<(), Fault> {
         let disk = self.writable()?;
-        for piece in pieces {
-            if applies(disk, piece) {
-                disk.note(piece, change);
+        for segment in segments {
+            if applies(disk, segment) {
+                disk.note(segment, change);
             }
         }
         Ok(())

@@ -44,7 +44,7 @@ impl World<'_> {
         // The clock of this origin is behind all others.
         let now_ms = 1_765_000_000_000;
         assert!(self.update(origin, &|catalog| {
-            catalog.adopt(listing.pieces(), false);
+            catalog.adopt(listing.segments(), false);
             catalog.delete(live, open.clone(), now_ms);
         }));
         self.counts.deletions += 1;

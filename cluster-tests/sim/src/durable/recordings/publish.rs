@@ -176,7 +176,7 @@ impl World<'_> {
     fn record(&mut self, item: &Sequenced) {
         let publish = self.publish.as_mut().unwrap();
         if let Some(finished) = publish.writer.push(item, 0) {
-            publish.open = finished.piece.next;
+            publish.open = finished.segment.next;
             self.store(finished);
         }
     }
@@ -184,25 +184,25 @@ impl World<'_> {
     /// The carrier stores a segment, copies it to one other origin, and notes it in the row.
     fn store(&mut self, finished: Finished) {
         let key = self.origins.key.clone();
-        let Finished { piece, data } = finished.sealed(Provenance::new(THIS, &key));
+        let Finished { segment, data } = finished.sealed(Provenance::new(THIS, &key));
         let publish = self.publish.as_ref().unwrap();
-        let sent = &publish.sent[piece.first as usize..piece.next as usize];
+        let sent = &publish.sent[segment.first as usize..segment.next as usize];
         let video = sent.iter().filter(|item| item.frame.class != Class::Cut);
         let frames: Vec<Position> = video.map(|item| item.at).collect();
         let (carrier, replaces) = (publish.carrier, publish.session().replaces);
-        self.note(format_args!("origin-{carrier} stores {piece}"));
-        self.frames.insert(piece, frames);
+        self.note(format_args!("origin-{carrier} stores {segment}"));
+        self.frames.insert(segment, frames);
         let others = (0..ORIGINS).filter(|it| *it != carrier && self.reaches(carrier, *it));
         let other = others.min_by_key(|it| preference(&key, NAMES[*it]));
         for origin in other.into_iter().chain([carrier]) {
             let now_ms = self.origins.now_ms;
-            assert!(self.origins.disks[origin].put_copy(piece, data.concat(), now_ms));
+            assert!(self.origins.disks[origin].put_copy(segment, data.concat(), now_ms));
         }
         let is_noted = self.update(carrier, &|catalog| {
             if let Some(began) = replaces {
                 catalog.note_replaced(began);
             }
-            catalog.note_stored(&piece);
+            catalog.note_stored(&segment);
         });
         if other.is_none() || !is_noted {
             self.origins.schedules[carrier].queue(&key, Work::Count);

@@ -1,7 +1,7 @@
 //! The requests below `/sessions` and `/segments`.
 
 use model::Epoch;
-use recording::Piece;
+use recording::Segment;
 use recording::sessions::{Clip, Selector};
 
 use super::invalid;
@@ -64,7 +64,7 @@ pub(crate) fn store(
     ))
 }
 
-pub(crate) fn segment(name: &str) -> Result<Piece, Error> {
-    let piece = name.parse();
-    piece.map_err(|_| invalid("expected the name of a segment, as /segments lists it"))
+pub(crate) fn segment(name: &str) -> Result<Segment, Error> {
+    let segment = name.parse();
+    segment.map_err(|_| invalid("expected the name of a segment, as /segments lists it"))
 }

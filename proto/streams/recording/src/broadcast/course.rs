@@ -6,7 +6,7 @@ use std::cmp::Ordering;
 use model::{Epoch, LogIndex, Position};
 
 use super::{Broadcast, Ending, Label, Presence, Visibility};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// A backup encoder takes over within this time after the publisher before it has left.
 const TAKEOVER_MS: u64 = 10_000;
@@ -154,11 +154,11 @@ pub fn observe(
 /// The label of a segment. `rows` are the broadcasts with its epoch, the newest first. A segment with frames of two broadcasts
 /// belongs to the private one.
 #[must_use]
-pub fn label(rows: &[Broadcast], piece: &Piece) -> Option<Label> {
+pub fn label(rows: &[Broadcast], segment: &Segment) -> Option<Label> {
     let (mut overlapped, mut until) = (Vec::new(), u64::MAX);
     for row in rows {
-        let from = row.first_frame_in(piece.epoch);
-        if from <= piece.next && piece.first < until {
+        let from = row.first_frame_in(segment.epoch);
+        if from <= segment.next && segment.first < until {
             overlapped.push(row);
         }
         until = from;

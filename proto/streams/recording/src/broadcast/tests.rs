@@ -33,8 +33,8 @@ fn after(row: Option<Broadcast>, seen: &Observation) -> Option<Broadcast> {
     changed.into_iter().next_back().or(row)
 }
 
-fn segment(epoch: u64, label: Label) -> Piece {
-    let piece = Piece {
+fn segment(epoch: u64, label: Label) -> Segment {
+    let segment = Segment {
         wall_ms: NOW + epoch * 1_000,
         epoch: Epoch(epoch),
         first: 0,
@@ -45,13 +45,13 @@ fn segment(epoch: u64, label: Label) -> Piece {
         bytes: 1,
         mode: RecordMode::Append,
     };
-    piece.labelled(label).to_string().parse().unwrap()
+    segment.labelled(label).to_string().parse().unwrap()
 }
 
-fn gets(row: &Broadcast, piece: &Piece, audience: Audience) -> bool {
+fn gets(row: &Broadcast, segment: &Segment, audience: Audience) -> bool {
     let row = Broadcast::decode(&row.encode()).unwrap();
     let decisions = Decisions::new(Marks::default(), Unlabelled::default(), vec![row]);
-    decisions.part_for(piece, audience).is_some()
+    decisions.part_for(segment, audience).is_some()
 }
 
 #[test]
@@ -61,16 +61,20 @@ fn a_camera_with_fifty_thousand_reconnects_is_one_small_row_that_can_be_hidden_a
         .unwrap();
     assert_eq!((row.id, row.last_epoch()), (Epoch(1), Epoch(50_000)));
     assert!(row.encode().len() < 400);
-    let pieces = [1, 2, 25_000, 50_000].map(|it| segment(it, row.label()));
-    assert!(pieces.iter().all(|it| gets(&row, it, Audience::Viewer)));
+    let segments = [1, 2, 25_000, 50_000].map(|it| segment(it, row.label()));
+    assert!(segments.iter().all(|it| gets(&row, it, Audience::Viewer)));
     row.edit(&Edit::to(Visibility::Hidden), TERMS.log, NOW);
     assert!(
-        pieces
+        segments
             .iter()
             .all(|it| !gets(&row, it, Audience::Invited) && gets(&row, it, Audience::Operator))
     );
     row.delete(NOW);
-    assert!(pieces.iter().all(|it| !gets(&row, it, Audience::Operator)));
+    assert!(
+        segments
+            .iter()
+            .all(|it| !gets(&row, it, Audience::Operator))
+    );
 }
 
 #[test]
@@ -119,14 +123,14 @@ fn a_fallback_opens_no_broadcast_and_covers_one_for_twelve_hours() {
 
 #[test]
 fn the_segment_of_an_origin_that_is_behind_is_hidden_until_a_broadcast_has_its_publish() {
-    let (row, piece) = (after(None, &lost(5)).unwrap(), segment(6, Label::UNKNOWN));
-    assert!(!gets(&row, &piece, Audience::Invited));
+    let (row, segment) = (after(None, &lost(5)).unwrap(), segment(6, Label::UNKNOWN));
+    assert!(!gets(&row, &segment, Audience::Invited));
     let mut row = after(Some(row), &lost(6)).unwrap();
-    assert!(gets(&row, &piece, Audience::Viewer));
+    assert!(gets(&row, &segment, Audience::Viewer));
     // Another log may have granted the same epoch on another day.
-    let other = Piece {
+    let other = Segment {
         wall_ms: NOW + 86_400_000,
-        ..piece
+        ..segment
     };
     row.delete(NOW);
     assert!(gets(&row, &other, Audience::Operator));

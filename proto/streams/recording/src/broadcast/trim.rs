@@ -3,7 +3,7 @@
 use model::{Epoch, MediaTime};
 
 use crate::content::Content;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// Where the recording begins and ends for viewers. The bounds name frames, so they stay when old segments expire.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,20 +34,20 @@ pub struct Part {
 
 impl Trim {
     /// `None` if the whole segment is cut.
-    pub(crate) fn part(&self, piece: &Piece) -> Option<Part> {
-        let (mut part, epoch) = (Part::default(), piece.epoch);
+    pub(crate) fn part(&self, segment: &Segment) -> Option<Part> {
+        let (mut part, epoch) = (Part::default(), segment.epoch);
         if let Some(start) = self.start {
-            if (epoch, piece.next) <= (start.epoch, start.seq) {
+            if (epoch, segment.next) <= (start.epoch, start.seq) {
                 return None;
             }
-            let is_inside = epoch == start.epoch && piece.first < start.seq;
+            let is_inside = epoch == start.epoch && segment.first < start.seq;
             part.start = is_inside.then_some((start.seq, start.time));
         }
         if let Some(end) = self.end {
-            if (epoch, piece.time) >= (end.epoch, end.time) {
+            if (epoch, segment.time) >= (end.epoch, end.time) {
                 return None;
             }
-            let ends = MediaTime(piece.time.0.saturating_add(piece.duration_ms));
+            let ends = MediaTime(segment.time.0.saturating_add(segment.duration_ms));
             part.until = (epoch == end.epoch && end.time < ends).then_some(end.time);
         }
         Some(part)
@@ -74,11 +74,11 @@ impl Part {
 
     /// The name of a segment, as if the segment ended with the part.
     #[must_use]
-    pub fn of_piece(&self, piece: Piece) -> Piece {
-        let until = self.until.map(|it| it.0.saturating_sub(piece.time.0));
-        Piece {
-            duration_ms: until.unwrap_or(piece.duration_ms),
-            ..piece
+    pub fn of_segment(&self, segment: Segment) -> Segment {
+        let until = self.until.map(|it| it.0.saturating_sub(segment.time.0));
+        Segment {
+            duration_ms: until.unwrap_or(segment.duration_ms),
+            ..segment
         }
     }
 }

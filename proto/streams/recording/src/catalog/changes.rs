@@ -6,25 +6,25 @@ use model::{Epoch, MediaTime, RecordMode};
 
 use super::{Catalog, Era, Floor, Rank, Run, Session, sessions};
 use crate::limits::{ERAS_MAX, SESSIONS_MAX};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 impl Catalog {
     /// This origin has stored a segment of a publish that it carries. Returns false if the row lacks segments before it.
-    pub fn note_stored(&mut self, piece: &Piece) -> bool {
-        (self.bound, self.last) = (self.bound.max(piece.epoch), piece.epoch);
-        let (rank, pieces) = (Rank::of(piece.epoch), vec![*piece]);
-        if piece.epoch > self.since
+    pub fn note_stored(&mut self, segment: &Segment) -> bool {
+        (self.bound, self.last) = (self.bound.max(segment.epoch), segment.epoch);
+        let (rank, segments) = (Rank::of(segment.epoch), vec![*segment]);
+        if segment.epoch > self.since
             && rank >= self.recording.floor.rank
-            && self.era(&pieces).is_some()
+            && self.era(&segments).is_some()
         {
-            self.take_in(&[Run { rank, pieces }], false);
+            self.take_in(&[Run { rank, segments }], false);
         }
-        self.add(piece)
+        self.add(segment)
     }
 
     /// A stored segment ends at a segment boundary: the publish went on after it.
-    pub fn note_whole(&mut self, piece: &Piece) {
-        self.recording.numbers.note_whole(piece);
+    pub fn note_whole(&mut self, segment: &Segment) {
+        self.recording.numbers.note_whole(segment);
     }
 
     /// All segments of a session are stored, and no other origin goes on with it.
@@ -34,12 +34,12 @@ impl Catalog {
 
     /// Whether the row has the media sequence number of a stored segment. If not, [`Self::renumber`] is due.
     #[must_use]
-    pub fn is_numbered(&self, piece: &Piece) -> bool {
-        self.recording.numbers.has(piece)
+    pub fn is_numbered(&self, segment: &Segment) -> bool {
+        self.recording.numbers.has(segment)
     }
 
-    pub(super) fn add(&mut self, piece: &Piece) -> bool {
-        let Some(run) = self.sort([*piece]).0.pop() else {
+    pub(super) fn add(&mut self, segment: &Segment) -> bool {
+        let Some(run) = self.sort([*segment]).0.pop() else {
             return true;
         };
         if self.raises(&run) {
@@ -47,16 +47,16 @@ impl Catalog {
         }
         let known = self.session(&run);
         if let Some(session) = known.map(|index| &mut self.recording.sessions[index]) {
-            let follows = piece.first <= session.next;
-            session.add(piece);
-            self.recording.numbers.add(piece, None);
+            let follows = segment.first <= session.next;
+            session.add(segment);
+            self.recording.numbers.add(segment, None);
             return follows;
         }
         self.take_in(&[run], false);
         let last = self.recording.sessions.split_last();
-        let before = last.filter(|(last, _)| last.epoch == piece.epoch);
+        let before = last.filter(|(last, _)| last.epoch == segment.epoch);
         let before = before.map(|(_, before)| before.len());
-        self.recording.numbers.add(piece, before);
+        self.recording.numbers.add(segment, before);
         true
     }
 
@@ -69,8 +69,8 @@ impl Catalog {
 
     /// These segments were found in the stores. `is_all`: no store has others, so what is not among them is gone. None of
     /// them replaces others here: see [`Self::replacing`].
-    pub fn adopt(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
-        let (runs, garbage) = self.sort(pieces);
+    pub fn adopt(&mut self, segments: impl IntoIterator<Item = Segment>, is_all: bool) {
+        let (runs, garbage) = self.sort(segments);
         self.take_in(&runs, is_all);
         let Some(below) = self.recording.floor.rank.epoch.0.checked_sub(1) else {
             return;
@@ -111,7 +111,7 @@ impl Catalog {
 
     /// The recording begins with this session from now on.
     pub(super) fn replace_with(&mut self, run: &Run) {
-        let (first, rank) = (run.pieces[0], run.rank);
+        let (first, rank) = (run.segments[0], run.rank);
         // The row may know it by a later segment.
         let known = self.session(run);
         let known = known.map(|index| self.recording.sessions.remove(index));
@@ -121,23 +121,23 @@ impl Catalog {
     }
 
     /// Whether this log has not granted the epoch of a session yet, and no era says that it is foreign.
-    fn is_ahead(&self, session: &[Piece]) -> bool {
+    fn is_ahead(&self, session: &[Segment]) -> bool {
         session[0].epoch > self.bound && !session[0].is_imported() && self.era(session).is_none()
     }
 
     /// Whether a session would fall below the floor if it were later taken for one of this log.
     fn is_kept_by_date(&self, run: &Run) -> bool {
-        let epoch = run.pieces[0].epoch;
+        let epoch = run.segments[0].epoch;
         epoch > self.since
             && Rank::of(epoch) < self.recording.floor.rank
-            && self.era(&run.pieces).is_none()
+            && self.era(&run.segments).is_none()
     }
 
     fn take_in(&mut self, runs: &[Run], is_all: bool) {
         for run in runs {
-            let is_ahead = self.is_ahead(&run.pieces);
+            let is_ahead = self.is_ahead(&run.segments);
             if is_ahead || self.is_kept_by_date(run) {
-                self.remember(&run.pieces, run.rank.epoch, !is_ahead);
+                self.remember(&run.segments, run.rank.epoch, !is_ahead);
             }
         }
         let identities = |sessions: &[Session]| -> Vec<_> {
@@ -174,7 +174,8 @@ impl Catalog {
 
     fn session(&self, run: &Run) -> Option<usize> {
         let mut sessions = self.recording.sessions.iter();
-        sessions.rposition(|it| it.epoch == run.pieces[0].epoch && it.rank.epoch == run.rank.epoch)
+        sessions
+            .rposition(|it| it.epoch == run.segments[0].epoch && it.rank.epoch == run.rank.epoch)
     }
 
     /// Adds up the oldest sessions, so that the row stays small.
@@ -193,7 +194,7 @@ impl Catalog {
 
     /// Adds a foreign session to the eras. With `is_exact` it gets an era of its own while there are few, because sessions
     /// of this log may lie between it and others.
-    pub(super) fn remember(&mut self, session: &[Piece], after: Epoch, is_exact: bool) {
+    pub(super) fn remember(&mut self, session: &[Segment], after: Epoch, is_exact: bool) {
         let (first, last) = (session[0], session[session.len() - 1]);
         let new = Era {
             epochs: first.epoch.0..=first.epoch.0,
@@ -257,7 +258,7 @@ impl Era {
 
 impl Session {
     fn of(run: &Run, before: Option<&Self>) -> Self {
-        let first = run.pieces[0];
+        let first = run.segments[0];
         let gap = before.filter(|_| first.mode == RecordMode::AppendWithGap);
         let mut session = Self {
             epoch: first.epoch,
@@ -270,23 +271,23 @@ impl Session {
             duration_ms: gap.map_or(0, |before| first.wall_ms.saturating_sub(before.ended_ms)),
             bytes: 0,
         };
-        run.pieces.iter().for_each(|piece| session.add(piece));
+        run.segments.iter().for_each(|segment| session.add(segment));
         session
     }
 
     /// Counts what the segment has beyond the known end.
-    fn add(&mut self, piece: &Piece) {
-        if piece.next <= self.next {
+    fn add(&mut self, segment: &Segment) {
+        if segment.next <= self.next {
             return;
         }
-        let is_covered = piece.first < self.next;
-        let from = if is_covered { self.ends } else { piece.time };
-        self.ends = MediaTime(piece.time.0.saturating_add(piece.duration_ms));
+        let is_covered = segment.first < self.next;
+        let from = if is_covered { self.ends } else { segment.time };
+        self.ends = MediaTime(segment.time.0.saturating_add(segment.duration_ms));
         let added = self.ends.0.saturating_sub(from.0);
         self.duration_ms = self.duration_ms.saturating_add(added);
-        self.bytes = self.bytes.saturating_add(piece.bytes_in(added));
-        self.next = piece.next;
-        let ended_ms = piece.wall_ms.saturating_add(piece.duration_ms);
+        self.bytes = self.bytes.saturating_add(segment.bytes_in(added));
+        self.next = segment.next;
+        let ended_ms = segment.wall_ms.saturating_add(segment.duration_ms);
         self.ended_ms = self.ended_ms.max(ended_ms);
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use model::{Epoch, RecordMode};
 
 use super::{Catalog, Rank, Recording};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// The position of a segment in its import.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,16 +58,16 @@ impl Catalog {
     /// The segment must not be stored. The row is unchanged.
     pub fn import(
         &mut self,
-        piece: &Piece,
+        segment: &Segment,
         step: ImportStep,
         live: Option<Epoch>,
     ) -> Result<(), ImportRefusal> {
         let recording = &self.recording;
-        let is_named = recording.floor.keeps == piece.epoch;
+        let is_named = recording.floor.keeps == segment.epoch;
         let is_empty = recording.sessions.iter().all(|it| Some(it.epoch) == live);
         // Two imports have the same epoch if they begin in the same millisecond.
         let mut sessions = recording.sessions.iter();
-        let is_repeated = sessions.all(|it| it.epoch != piece.epoch || it.bytes == piece.bytes);
+        let is_repeated = sessions.all(|it| it.epoch != segment.epoch || it.bytes == segment.bytes);
         match step {
             ImportStep::First | ImportStep::Over if is_named && !is_repeated => {
                 return Err(ImportRefusal::Exists);
@@ -82,12 +82,12 @@ impl Catalog {
                 let before = live.map_or(self.bound, |live| Epoch(live.0.saturating_sub(1)));
                 let rank = Rank::after(before, u64::MAX).max(self.recording.floor.rank);
                 self.recording.has_garbage |= !self.recording.sessions.is_empty();
-                self.raise(rank, (piece.epoch, 0), piece.wall_ms);
+                self.raise(rank, (segment.epoch, 0), segment.wall_ms);
                 self.recording.sessions.retain(|it| it.rank != rank);
                 self.recording.is_unfinished = matches!(step, ImportStep::First | ImportStep::Over);
             }
         }
-        self.add(piece);
+        self.add(segment);
         Ok(())
     }
 
@@ -95,14 +95,14 @@ impl Catalog {
     ///
     /// # Errors
     /// The segment would replace other publishes.
-    pub fn admit(&self, piece: &Piece, live: Option<Epoch>) -> Result<(), ImportRefusal> {
+    pub fn admit(&self, segment: &Segment, live: Option<Epoch>) -> Result<(), ImportRefusal> {
         let Recording {
             floor, sessions, ..
         } = &self.recording;
         let mut publishes = sessions.iter().map(|it| it.epoch).chain(live);
-        let is_harmless = piece.mode != RecordMode::Replace
-            || floor.keeps == piece.epoch
-            || publishes.all(|it| it == piece.epoch);
+        let is_harmless = segment.mode != RecordMode::Replace
+            || floor.keeps == segment.epoch
+            || publishes.all(|it| it == segment.epoch);
         is_harmless.then_some(()).ok_or(ImportRefusal::Exists)
     }
 
@@ -110,7 +110,7 @@ impl Catalog {
     ///
     /// # Errors
     /// Something has replaced the import meanwhile.
-    pub fn finish_import(&mut self, last: &Piece) -> Result<(), ImportRefusal> {
+    pub fn finish_import(&mut self, last: &Segment) -> Result<(), ImportRefusal> {
         if self.recording.floor.keeps != last.epoch {
             return Err(ImportRefusal::Ended);
         }
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn a_segment_of_another_publish_may_not_replace_a_recording() {
-        let piece = |epoch: u64, mode: char| -> Piece {
+        let segment = |epoch: u64, mode: char| -> Segment {
             let name = format!("176600000000{epoch}-{epoch}-0-9-0-6000-0-900{mode}.flv");
             name.parse().unwrap()
         };
@@ -133,10 +133,10 @@ mod tests {
             since: Epoch(0),
             ..Catalog::default()
         };
-        assert_eq!(catalog.admit(&piece(7, 'r'), None), Ok(()));
-        assert!(catalog.admit(&piece(7, 'r'), Some(Epoch(5))).is_err());
-        catalog.note_stored(&piece(5, 'r'));
-        catalog.note_stored(&piece(6, 'a'));
+        assert_eq!(catalog.admit(&segment(7, 'r'), None), Ok(()));
+        assert!(catalog.admit(&segment(7, 'r'), Some(Epoch(5))).is_err());
+        catalog.note_stored(&segment(5, 'r'));
+        catalog.note_stored(&segment(6, 'a'));
         for (epoch, mode, is_admitted) in [
             (5, 'r', true),
             (6, 'r', false),
@@ -144,7 +144,7 @@ mod tests {
             (7, 'a', true),
         ] {
             assert_eq!(
-                catalog.admit(&piece(epoch, mode), None).is_ok(),
+                catalog.admit(&segment(epoch, mode), None).is_ok(),
                 is_admitted
             );
         }

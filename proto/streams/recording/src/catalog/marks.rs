@@ -3,7 +3,7 @@
 use super::{Catalog, Rank, Recording, Session};
 use crate::limits::SESSIONS_MAX;
 use crate::marks::{Marks, Publish, Span};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 impl Session {
     const fn publish(&self) -> Publish {
@@ -43,9 +43,9 @@ impl Marks {
 
 impl Catalog {
     /// The decisions have a further deleted session: takes it out of the summary. The arguments are as for [`Self::adopt`].
-    pub fn note_deleted(&mut self, pieces: impl IntoIterator<Item = Piece>, is_all: bool) {
+    pub fn note_deleted(&mut self, segments: impl IntoIterator<Item = Segment>, is_all: bool) {
         if is_all {
-            self.adopt(pieces, true);
+            self.adopt(segments, true);
         }
         let is_deleted = |it: &Session| self.decisions.has_deleted(it.epoch, it.began_ms);
         self.recording.sessions.retain(|it| !is_deleted(it));

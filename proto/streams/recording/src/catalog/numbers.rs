@@ -8,7 +8,7 @@ use model::leb128::{put, take};
 
 use crate::entry::Entry;
 use crate::limits::{FIRST_FRAMES_MAX, MARKS_MAX};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// How many segments and discontinuities precede a segment, including those that are gone.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -42,8 +42,8 @@ struct Mark {
 }
 
 /// Whether a playlist has a discontinuity between two segments.
-pub(crate) fn is_discontinuous(before: &Piece, piece: &Piece) -> bool {
-    (before.epoch, before.discontinuity) != (piece.epoch, piece.discontinuity)
+pub(crate) fn is_discontinuous(before: &Segment, segment: &Segment) -> bool {
+    (before.epoch, before.discontinuity) != (segment.epoch, segment.discontinuity)
 }
 
 impl Count {
@@ -51,7 +51,7 @@ impl Count {
     fn between(entries: &[Entry]) -> Self {
         let step = |[one, next]: &[Entry; 2]| Self {
             segments: one.segments(),
-            ..Self::step(is_discontinuous(&one.piece, &next.piece))
+            ..Self::step(is_discontinuous(&one.segment, &next.segment))
         };
         entries
             .array_windows()
@@ -83,51 +83,56 @@ impl Count {
 }
 
 impl Mark {
-    const fn new(piece: &Piece, count: Count) -> Self {
+    const fn new(segment: &Segment, count: Count) -> Self {
         Self {
-            epoch: piece.epoch,
-            first: piece.first,
-            next: piece.next,
-            discontinuity: piece.discontinuity,
+            epoch: segment.epoch,
+            first: segment.first,
+            next: segment.next,
+            discontinuity: segment.discontinuity,
             count,
         }
     }
 
     /// A longer segment that replaces this one has its numbers.
-    fn is(&self, piece: &Piece) -> bool {
-        (self.epoch, self.first) == (piece.epoch, piece.first)
+    fn is(&self, segment: &Segment) -> bool {
+        (self.epoch, self.first) == (segment.epoch, segment.first)
     }
 
-    fn is_after(&self, piece: &Piece) -> bool {
-        (self.epoch, self.first) > (piece.epoch, piece.first)
+    fn is_after(&self, segment: &Segment) -> bool {
+        (self.epoch, self.first) > (segment.epoch, segment.first)
     }
 
     /// The step between this segment and a neighbour.
-    fn step(&self, piece: &Piece) -> Count {
-        Count::step((self.epoch, self.discontinuity) != (piece.epoch, piece.discontinuity))
+    fn step(&self, segment: &Segment) -> Count {
+        Count::step((self.epoch, self.discontinuity) != (segment.epoch, segment.discontinuity))
     }
 }
 
 impl Numbers {
     /// The count of the first of these segments, which are in the order of the playlist.
-    pub(crate) fn of_first(&self, pieces: &[Entry]) -> Count {
+    pub(crate) fn of_first(&self, segments: &[Entry]) -> Count {
         let (Some(oldest), Some(newest), Some(first)) =
-            (self.marks.first(), self.marks.last(), pieces.first())
+            (self.marks.first(), self.marks.last(), segments.first())
         else {
             return self.start;
         };
         let listed = self.marks.iter().rev().find_map(|mark| {
-            let index = pieces.iter().rposition(|it| mark.is(&it.piece))?;
+            let index = segments.iter().rposition(|it| mark.is(&it.segment))?;
             Some((index, mark.count))
         });
         // Otherwise the best guess is that no segment is missing between the marks and the list.
         let before = || {
-            let index = pieces.iter().rposition(|it| oldest.is_after(&it.piece))?;
-            Some((index, oldest.count.minus(oldest.step(&pieces[index].piece))))
+            let index = segments
+                .iter()
+                .rposition(|it| oldest.is_after(&it.segment))?;
+            Some((
+                index,
+                oldest.count.minus(oldest.step(&segments[index].segment)),
+            ))
         };
-        let after = || (0, newest.count.plus(newest.step(&first.piece)));
+        let after = || (0, newest.count.plus(newest.step(&first.segment)));
         let (index, count) = listed.or_else(before).unwrap_or_else(after);
-        let count = count.minus(Count::between(&pieces[..=index]));
+        let count = count.minus(Count::between(&segments[..=index]));
         count.with(self.start, u64::max)
     }
 
@@ -142,14 +147,14 @@ impl Numbers {
 
     /// Whether a segment ends at a segment boundary, so that no longer one will replace it. `None` if its session is
     /// complete, or if the row does not say that about its segments.
-    pub(crate) fn is_whole(&self, piece: &Piece) -> Option<bool> {
+    pub(crate) fn is_whole(&self, segment: &Segment) -> Option<bool> {
         let (epoch, next) = self.whole;
-        (epoch == piece.epoch).then_some(piece.next <= next)
+        (epoch == segment.epoch).then_some(segment.next <= next)
     }
 
-    pub(super) fn note_whole(&mut self, piece: &Piece) {
-        if self.is_whole(piece) != Some(true) {
-            self.whole = (piece.epoch, piece.next);
+    pub(super) fn note_whole(&mut self, segment: &Segment) {
+        if self.is_whole(segment) != Some(true) {
+            self.whole = (segment.epoch, segment.next);
         }
     }
 
@@ -160,32 +165,32 @@ impl Numbers {
     }
 
     /// Whether the marks have reached this segment. One without media needs no number.
-    pub(super) fn has(&self, piece: &Piece) -> bool {
+    pub(super) fn has(&self, segment: &Segment) -> bool {
         let newest = self.marks.last();
-        !piece.has_media()
-            || newest.is_some_and(|mark| mark.epoch == piece.epoch && mark.next >= piece.next)
+        !segment.has_media()
+            || newest.is_some_and(|mark| mark.epoch == segment.epoch && mark.next >= segment.next)
     }
 
     /// Numbers a stored segment, if it is certain which segment precedes it. `sessions_before` is set if the segment adds a
     /// session at the end of the row.
-    pub(super) fn add(&mut self, piece: &Piece, sessions_before: Option<usize>) {
-        if self.has(piece) {
+    pub(super) fn add(&mut self, segment: &Segment, sessions_before: Option<usize>) {
+        if self.has(segment) {
             return;
         }
-        let is_covered = |mark: &Mark| mark.epoch == piece.epoch && mark.first >= piece.first;
+        let is_covered = |mark: &Mark| mark.epoch == segment.epoch && mark.first >= segment.first;
         let count = if let Some(index) = self.marks.iter().position(is_covered) {
             let count = self.marks[index].count;
             self.marks.truncate(index);
             count
         } else {
-            let sessions_before = sessions_before.filter(|_| piece.first <= FIRST_FRAMES_MAX);
-            let follows = |newest: &Mark| match newest.epoch == piece.epoch {
-                true => piece.first <= newest.next,
+            let sessions_before = sessions_before.filter(|_| segment.first <= FIRST_FRAMES_MAX);
+            let follows = |newest: &Mark| match newest.epoch == segment.epoch {
+                true => segment.first <= newest.next,
                 // The last segment of a session never ends at a boundary.
                 false => sessions_before.is_some() && self.whole != (newest.epoch, newest.next),
             };
             match self.marks.last() {
-                Some(newest) if follows(newest) => newest.count.plus(newest.step(piece)),
+                Some(newest) if follows(newest) => newest.count.plus(newest.step(segment)),
                 None if sessions_before == Some(0) => self.start,
                 Some(_) | None => return,
             }
@@ -193,28 +198,28 @@ impl Numbers {
         if self.marks.len() == MARKS_MAX {
             self.marks.remove(0);
         }
-        self.marks.push(Mark::new(piece, count));
-        self.longest_ms = self.longest_ms.max(piece.duration_ms);
+        self.marks.push(Mark::new(segment, count));
+        self.longest_ms = self.longest_ms.max(segment.duration_ms);
     }
 
     /// Moves the marks to the end of these segments, with the numbers that edges give them. `is_all`: no store has others.
-    pub(crate) fn catch_up(&mut self, pieces: &[Entry], is_all: bool) {
-        let Some(Entry { piece: last, .. }) = pieces.last() else {
+    pub(crate) fn catch_up(&mut self, segments: &[Entry], is_all: bool) {
+        let Some(Entry { segment: last, .. }) = segments.last() else {
             return;
         };
         let is_ahead =
-            |mark: &Mark| mark.is_after(last) && !pieces.iter().any(|it| mark.is(&it.piece));
+            |mark: &Mark| mark.is_after(last) && !segments.iter().any(|it| mark.is(&it.segment));
         if !is_all && (self.has(last) || self.marks.last().is_some_and(is_ahead)) {
             return;
         }
-        let first = self.of_first(pieces);
-        let newest = pieces.len().saturating_sub(MARKS_MAX)..pieces.len();
-        let count = |index| first.plus(Count::between(&pieces[..=index]));
+        let first = self.of_first(segments);
+        let newest = segments.len().saturating_sub(MARKS_MAX)..segments.len();
+        let count = |index| first.plus(Count::between(&segments[..=index]));
         self.marks = newest
-            .map(|index| Mark::new(&pieces[index].piece, count(index)))
+            .map(|index| Mark::new(&segments[index].segment, count(index)))
             .collect();
-        let lengths = pieces.iter().filter(|it| !it.is_fold());
-        let lengths = lengths.map(|it| it.piece.duration_ms);
+        let lengths = segments.iter().filter(|it| !it.is_fold());
+        let lengths = lengths.map(|it| it.segment.duration_ms);
         self.longest_ms = lengths.fold(self.longest_ms, u64::max);
     }
 

@@ -29,8 +29,8 @@ pub use self::tally::Tally;
 use super::{Catalog, Floor, Recording};
 use crate::entry::Entry;
 use crate::limits::SESSIONS_MAX;
-use crate::piece::Piece;
 use crate::seal::checksum;
+use crate::segment_name::Segment;
 
 /// Wall times and media times may differ by this many milliseconds, and by a hundredth of their length.
 const SLACK_MS: u64 = 60_000;
@@ -120,7 +120,7 @@ impl Expected {
     pub fn missing_within(&self, all: &[Entry], walls: &Range<u64>) -> Option<Missing> {
         let mut tally = self.tally();
         for entry in all {
-            tally.add(&entry.piece);
+            tally.add(&entry.segment);
         }
         let spans = self.compare_sums(&tally.sums()).spans.into_iter();
         Missing::of(spans.filter(|it| it.began_ms < walls.end && walls.start < it.ended_ms))
@@ -139,14 +139,14 @@ impl Expected {
 
     /// Whether a segment that no store has still belongs to the recording. `is_oldest`: the stores have no older one.
     #[must_use]
-    pub fn has(&self, piece: &Piece, is_oldest: bool) -> bool {
-        let ended_ms = piece.wall_ms.saturating_add(piece.duration_ms);
-        let has_piece = |it: &Span| it.epoch == piece.epoch || it.has_time(piece.wall_ms);
+    pub fn has(&self, segment: &Segment, is_oldest: bool) -> bool {
+        let ended_ms = segment.wall_ms.saturating_add(segment.duration_ms);
+        let has_segment = |it: &Span| it.epoch == segment.epoch || it.has_time(segment.wall_ms);
         let is_listed = (!is_oldest || ended_ms > self.lifecycle_ms)
-            && self.catalog.recording.spans().any(|it| has_piece(&it));
+            && self.catalog.recording.spans().any(|it| has_segment(&it));
         ended_ms > self.expired_ms
-            && (is_listed || self.open_losses().any(|it| has_piece(&it)))
-            && self.catalog.garbage([*piece]).is_empty()
+            && (is_listed || self.open_losses().any(|it| has_segment(&it)))
+            && self.catalog.garbage([*segment]).is_empty()
     }
 
     fn compare_sums(&self, found: &Sums) -> Losses {
@@ -253,8 +253,8 @@ impl Losses {
 impl Expired {
     /// The row for the removal of these segments.
     #[must_use]
-    pub fn of(pieces: &[Piece]) -> Self {
-        let ends = pieces
+    pub fn of(segments: &[Segment]) -> Self {
+        let ends = segments
             .iter()
             .map(|it| it.wall_ms.saturating_add(it.duration_ms));
         Self(ends.max().unwrap_or_default())

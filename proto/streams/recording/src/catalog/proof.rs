@@ -4,7 +4,7 @@
 use model::Epoch;
 
 use super::{Catalog, Rank, Run, sessions};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// The Raft log that the [seal](crate::seal) of a segment names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +47,9 @@ pub enum Verdict {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verdicts {
     /// The segments with [`Verdict::Remove`], in order.
-    pub removed: Vec<Piece>,
+    pub removed: Vec<Segment>,
     /// The segments with [`Verdict::Adopt`], in order.
-    pub strays: Vec<Piece>,
+    pub strays: Vec<Segment>,
     /// How many files are neither played nor removed.
     pub left: usize,
 }
@@ -70,9 +70,9 @@ impl Owner {
 impl Catalog {
     /// The segments that are part of the recording, in order. A store may claim them.
     #[must_use]
-    pub fn kept(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
-        let runs = self.sort(pieces).0.into_iter();
-        let mut kept: Vec<Piece> = runs.flat_map(|run| run.pieces).collect();
+    pub fn kept(&self, segments: impl IntoIterator<Item = Segment>) -> Vec<Segment> {
+        let runs = self.sort(segments).0.into_iter();
+        let mut kept: Vec<Segment> = runs.flat_map(|run| run.segments).collect();
         kept.sort();
         kept
     }
@@ -80,17 +80,17 @@ impl Catalog {
     /// Judges `all` segments of a store. Those without `evidence` stay. The evidence must be older than the row: otherwise a
     /// segment that is adopted and claimed in between would seem to be claimed and deleted.
     #[must_use]
-    pub fn verdicts(&self, all: &[Piece], evidence: &[(Piece, Evidence)]) -> Verdicts {
+    pub fn verdicts(&self, all: &[Segment], evidence: &[(Segment, Evidence)]) -> Verdicts {
         let mut garbage = self.garbage(all.iter().copied());
         garbage.sort();
         let with = |verdict: Verdict| {
             let ended = evidence
                 .iter()
                 .filter(|it| garbage.binary_search(&it.0).is_ok());
-            let judged = ended.filter(|(piece, it)| self.verdict(piece, *it) == verdict);
-            let mut pieces: Vec<Piece> = judged.map(|it| it.0).collect();
-            pieces.sort();
-            pieces
+            let judged = ended.filter(|(segment, it)| self.verdict(segment, *it) == verdict);
+            let mut segments: Vec<Segment> = judged.map(|it| it.0).collect();
+            segments.sort();
+            segments
         };
         let removed = with(Verdict::Remove);
         Verdicts {
@@ -102,16 +102,16 @@ impl Catalog {
 
     /// Judges a segment of [`Self::garbage`].
     #[must_use]
-    pub fn verdict(&self, piece: &Piece, evidence: Evidence) -> Verdict {
+    pub fn verdict(&self, segment: &Segment, evidence: Evidence) -> Verdict {
         let floor = &self.recording.floor;
         if evidence.owner == Owner::Neighbour {
             return Verdict::Leave;
         }
         if evidence.owner == Owner::This || evidence.is_claimed {
-            return match self.is_misplaced(piece) {
+            return match self.is_misplaced(segment) {
                 false => Verdict::Remove,
                 // A deletion may have ended the era, or the segment is ours and its seal is damaged.
-                true if evidence.owner != Owner::This && self.era(&[*piece]).is_some() => {
+                true if evidence.owner != Owner::This && self.era(&[*segment]).is_some() => {
                     Verdict::Leave
                 }
                 true => Verdict::Adopt,
@@ -121,10 +121,10 @@ impl Catalog {
         let is_deletion = floor.rank.wall_ms == 0 && (floor.keeps == Epoch(0) || floor.from > 0);
         let is_from_backup = floor.raised < self.start.entry;
         let may_be_meant = evidence.owner == Owner::Unknown
-            && piece.wall_ms <= floor.wall_ms
+            && segment.wall_ms <= floor.wall_ms
             && (floor.wall_ms < evidence.claims_since_ms
-                || evidence.may_be_shared && piece.wall_ms >= self.start.wall_ms);
-        match is_deletion && !is_from_backup && !may_be_meant && self.rank(&[*piece]).is_none() {
+                || evidence.may_be_shared && segment.wall_ms >= self.start.wall_ms);
+        match is_deletion && !is_from_backup && !may_be_meant && self.rank(&[*segment]).is_none() {
             true => Verdict::Adopt,
             false => Verdict::Leave,
         }
@@ -132,20 +132,20 @@ impl Catalog {
 
     /// Whether the floor has not passed a segment, which is below it only for its date: the clock of its edge was wrong, or
     /// the row has since listed another session with its epoch.
-    fn is_misplaced(&self, piece: &Piece) -> bool {
-        Rank::of(piece.epoch) >= self.recording.floor.rank
-            && (self.since.0..self.bound.0).contains(&piece.epoch.0.saturating_sub(1))
-            && self.rank(&[*piece]).is_none()
+    fn is_misplaced(&self, segment: &Segment) -> bool {
+        Rank::of(segment.epoch) >= self.recording.floor.rank
+            && (self.since.0..self.bound.0).contains(&segment.epoch.0.saturating_sub(1))
+            && self.rank(&[*segment]).is_none()
     }
 
     /// Puts the segments with [`Verdict::Adopt`] above the floor. The row can only name ranges of segments, so all stores must
     /// have removed their segments with [`Verdict::Remove`] first.
-    pub fn revive(&mut self, strays: impl IntoIterator<Item = Piece>) {
+    pub fn revive(&mut self, strays: impl IntoIterator<Item = Segment>) {
         let floor = self.recording.floor.rank;
         let after = Epoch(floor.epoch.0 + u64::from(floor.wall_ms > 0));
-        for pieces in sessions(strays) {
-            if self.rank(&pieces).is_none() {
-                self.remember(&pieces, after, true);
+        for segments in sessions(strays) {
+            if self.rank(&segments).is_none() {
+                self.remember(&segments, after, true);
             }
         }
     }
@@ -153,23 +153,28 @@ impl Catalog {
     /// The first segments of the sessions that would replace earlier ones, although no origin has noted that. Each needs
     /// [`Self::settle`].
     #[must_use]
-    pub fn replacing(&self, pieces: impl IntoIterator<Item = Piece>) -> Vec<Piece> {
-        let runs = self.sort(pieces).0;
+    pub fn replacing(&self, segments: impl IntoIterator<Item = Segment>) -> Vec<Segment> {
+        let runs = self.sort(segments).0;
         let runs = runs.iter().filter(|run| self.raises(run));
-        runs.map(|run| run.pieces[0]).collect()
+        runs.map(|run| run.segments[0]).collect()
     }
 
     /// Lets a session of [`Self::replacing`] replace the earlier ones if it is of this log, and makes it foreign otherwise.
-    /// `pieces` are the segments in all stores.
-    pub fn settle(&mut self, first: &Piece, owner: Owner, pieces: impl IntoIterator<Item = Piece>) {
-        let runs = self.sort(pieces).0;
-        let Some(run) = runs.iter().find(|run| run.pieces.contains(first)) else {
+    /// `segments` are those of all stores.
+    pub fn settle(
+        &mut self,
+        first: &Segment,
+        owner: Owner,
+        segments: impl IntoIterator<Item = Segment>,
+    ) {
+        let runs = self.sort(segments).0;
+        let Some(run) = runs.iter().find(|run| run.segments.contains(first)) else {
             return;
         };
         if !self.raises(run) {
             return;
         }
-        let namesakes = runs.iter().filter(|it| it.pieces[0].epoch == first.epoch);
+        let namesakes = runs.iter().filter(|it| it.segments[0].epoch == first.epoch);
         let is_own = match owner {
             Owner::This => true,
             Owner::Unknown if first.epoch <= self.since => true,
@@ -184,14 +189,14 @@ impl Catalog {
         let after = run.rank.epoch;
         let is_it = |it: &super::Session| it.rank == run.rank && it.began_ms == first.wall_ms;
         self.recording.sessions.retain(|it| !is_it(it));
-        self.remember(&run.pieces, after, true);
+        self.remember(&run.segments, after, true);
     }
 
     /// Whether a session replaces the sessions before it. A foreign session never does: no entry of this log has ended them.
     pub(super) fn replaces(&self, run: &Run) -> bool {
-        let first = run.pieces[0];
-        let is_foreign =
-            run.rank.wall_ms != 0 && (first.epoch > self.since || self.era(&run.pieces).is_some());
+        let first = run.segments[0];
+        let is_foreign = run.rank.wall_ms != 0
+            && (first.epoch > self.since || self.era(&run.segments).is_some());
         first.mode == model::RecordMode::Replace && !is_foreign
     }
 
@@ -203,9 +208,9 @@ impl Catalog {
             .take_while(|it| it.rank.epoch == Epoch(0))
             .count();
         let replaces = |index: &usize| {
-            let first = runs[*index].pieces[0];
+            let first = runs[*index].segments[0];
             let precedes =
-                |run: &Run| run.pieces[0].epoch < first.epoch || run.pieces[0].is_imported();
+                |run: &Run| run.segments[0].epoch < first.epoch || run.segments[0].is_imported();
             first.mode == model::RecordMode::Replace
                 && first.wall_ms < self.start.wall_ms
                 && runs[..*index].iter().all(precedes)
@@ -215,15 +220,15 @@ impl Catalog {
 
     /// How many of these segments are neither played nor about to be replaced.
     #[must_use]
-    pub fn unplayed(&self, pieces: &[Piece]) -> usize {
-        pieces.len() - self.played(pieces).len()
+    pub fn unplayed(&self, segments: &[Segment]) -> usize {
+        segments.len() - self.played(segments).len()
     }
 
     /// The others of these segments, in order.
-    pub(crate) fn played(&self, pieces: &[Piece]) -> Vec<Piece> {
-        let mut runs = self.sort(pieces.iter().copied()).0;
+    pub(crate) fn played(&self, segments: &[Segment]) -> Vec<Segment> {
+        let mut runs = self.sort(segments.iter().copied()).0;
         runs.drain(..self.superseded(&runs));
-        let mut played = Vec::from_iter(runs.into_iter().flat_map(|it| it.pieces));
+        let mut played = Vec::from_iter(runs.into_iter().flat_map(|it| it.segments));
         played.sort_unstable();
         played
     }

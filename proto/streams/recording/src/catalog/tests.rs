@@ -8,8 +8,8 @@ use crate::limits::SESSIONS_MAX;
 const NOW: u64 = 1_766_000_000_000;
 
 /// Segments of a session that began so many seconds after [`NOW`].
-fn session(epoch: u64, began: i64, mode: RecordMode, count: u64) -> Vec<Piece> {
-    let piece = |number: u64| Piece {
+fn session(epoch: u64, began: i64, mode: RecordMode, count: u64) -> Vec<Segment> {
+    let segment = |number: u64| Segment {
         wall_ms: NOW.saturating_add_signed(began * 1_000) + number * 6_000,
         epoch: Epoch(epoch),
         first: number * 100,
@@ -20,7 +20,7 @@ fn session(epoch: u64, began: i64, mode: RecordMode, count: u64) -> Vec<Piece> {
         bytes: 1_000,
         mode,
     };
-    (0..count).map(piece).collect()
+    (0..count).map(segment).collect()
 }
 
 fn catalog(since: u64, bound: u64) -> Catalog {
@@ -34,14 +34,14 @@ fn catalog(since: u64, bound: u64) -> Catalog {
     }
 }
 
-fn record(catalog: &mut Catalog, pieces: &[Piece]) {
-    for piece in pieces {
-        assert!(catalog.note_stored(piece));
+fn record(catalog: &mut Catalog, segments: &[Segment]) {
+    for segment in segments {
+        assert!(catalog.note_stored(segment));
     }
 }
 
 /// The repair finds these segments, and `owner` is in the seal of those that would replace others.
-fn find(catalog: &mut Catalog, all: &[Piece], owner: Owner) {
+fn find(catalog: &mut Catalog, all: &[Segment], owner: Owner) {
     for first in catalog.replacing(all.to_vec()) {
         catalog.settle(&first, owner, all.to_vec());
     }
@@ -50,7 +50,7 @@ fn find(catalog: &mut Catalog, all: &[Piece], owner: Owner) {
 
 /// The epochs that are played. The summary and the stored row must agree with them.
 #[track_caller]
-fn played(catalog: &Catalog, all: &[&[Piece]]) -> Vec<u64> {
+fn played(catalog: &Catalog, all: &[&[Segment]]) -> Vec<u64> {
     let timeline = Timeline::of(catalog, all.concat());
     let summary = catalog.recording.summary();
     let listed = summary.map_or((0, 0), |it| (it.duration_ms, it.bytes));
@@ -58,7 +58,7 @@ fn played(catalog: &Catalog, all: &[&[Piece]]) -> Vec<u64> {
     let stored = Recording::decode(&catalog.recording.encode());
     assert_eq!(stored.as_ref(), Some(&catalog.recording));
     let entries = timeline.entries().iter();
-    let mut epochs: Vec<u64> = entries.map(|entry| entry.piece.epoch.0).collect();
+    let mut epochs: Vec<u64> = entries.map(|entry| entry.segment.epoch.0).collect();
     epochs.dedup();
     epochs
 }
@@ -173,8 +173,8 @@ fn an_import_after_a_deletion_counts_although_it_is_dated_earlier() {
     for import in &imports {
         catalog.delete(None, 0..0, NOW);
         catalog.bound.0 += 1;
-        for piece in import {
-            catalog.import(piece, ImportStep::Unmarked, None).unwrap();
+        for segment in import {
+            catalog.import(segment, ImportStep::Unmarked, None).unwrap();
         }
         assert_eq!(
             played(&catalog, &[&imports[0], &imports[1]]),
@@ -192,7 +192,7 @@ fn an_import_after_a_deletion_counts_although_it_is_dated_earlier() {
 #[test]
 fn a_row_stays_small_and_adopting_the_same_again_changes_nothing() {
     let mut catalog = catalog(2, 2);
-    let all: Vec<Piece> = (3..500_u32)
+    let all: Vec<Segment> = (3..500_u32)
         .flat_map(|epoch| session(epoch.into(), 20 * i64::from(epoch), Append, 2))
         .collect();
     record(&mut catalog, &all);
@@ -278,7 +278,7 @@ const fn evidence(owner: Owner, is_claimed: bool) -> Evidence {
 }
 
 /// A trial in epoch 9, deleted at entry 30.
-fn after_a_trial() -> (Catalog, Vec<Piece>) {
+fn after_a_trial() -> (Catalog, Vec<Segment>) {
     let (mut catalog, trial) = (catalog(2, 2), session(9, 10, Append, 1));
     restart(&mut catalog, 3, 0);
     record(&mut catalog, &trial);

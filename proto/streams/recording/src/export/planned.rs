@@ -26,7 +26,7 @@ pub struct Plan {
 
 /// Segments with the same value have the same tracks, except at the end of the last one.
 const fn tracks(entry: &Entry) -> (u64, u64) {
-    (entry.piece.epoch.0, entry.piece.discontinuity)
+    (entry.segment.epoch.0, entry.segment.discontinuity)
 }
 
 impl Plan {
@@ -77,13 +77,13 @@ impl Plan {
     }
 
     fn add(&mut self, file: usize, entry: &Entry, first: Option<u64>) {
-        let piece = &entry.piece;
+        let segment = &entry.segment;
         let len = match self.format {
             // Less is written than there is in the segment.
-            Format::Flv => piece.bytes + TAG_MIN as u64,
+            Format::Flv => segment.bytes + TAG_MIN as u64,
             // A frame has a shorter header in MP4. But there is one for all, and up to four times in a second one of 20 bytes.
             // A start code of three bytes becomes a length of four.
-            Format::Mp4 => piece.bytes + piece.bytes / 128 + 1_024 + piece.duration_ms / 5,
+            Format::Mp4 => segment.bytes + segment.bytes / 128 + 1_024 + segment.duration_ms / 5,
         };
         if self.files.len() <= file {
             self.files.resize(file + 1, Vec::new());

@@ -5,7 +5,7 @@
 use std::fmt;
 
 use super::{File, Format};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 use crate::timeline::Entry;
 
 /// Counts the releases that make other bytes of the same recording.
@@ -43,9 +43,14 @@ impl Hash {
     }
 
     fn add_entry(&mut self, entry: &Entry) {
-        let Entry { piece, .. } = entry;
-        let name = [piece.wall_ms, piece.epoch.0, piece.first, piece.next];
-        let more = [piece.time.0, piece.duration_ms, piece.bytes];
+        let Entry { segment, .. } = entry;
+        let name = [
+            segment.wall_ms,
+            segment.epoch.0,
+            segment.first,
+            segment.next,
+        ];
+        let more = [segment.time.0, segment.duration_ms, segment.bytes];
         let place = [entry.position_ms, entry.from, entry.time.0];
         let until = entry.until.map(|until| until.0);
         for word in name.into_iter().chain(more).chain(place).chain(until) {
@@ -60,7 +65,7 @@ impl Version {
     pub fn of(entries: &[Entry], is_planned: bool) -> Self {
         let mut names = Hash(0);
         entries.iter().for_each(|entry| names.add_entry(entry));
-        let last = entries.last().map(|last| last.piece);
+        let last = entries.last().map(|last| last.segment);
         Self {
             is_planned,
             count: entries.len(),
@@ -73,13 +78,16 @@ impl Version {
     #[must_use]
     pub fn entries(&self, now: &[Entry]) -> Option<Vec<Entry>> {
         let mut entries = now.get(..self.count)?.to_vec();
-        let last = &mut entries.last_mut()?.piece;
+        let last = &mut entries.last_mut()?.segment;
         let [next, duration_ms, bytes] = self.last;
         // These numbers come from a client. The duration of an unfinished segment includes a guess for its last frame.
         let is_shorter = (last.first + 1..=last.next).contains(&next)
             && bytes <= last.bytes
-            && duration_ms <= last.duration_ms.saturating_add(crate::limits::PIECE_MS_MAX);
-        *last = Piece {
+            && duration_ms
+                <= last
+                    .duration_ms
+                    .saturating_add(crate::limits::SEGMENT_MS_MAX);
+        *last = Segment {
             next,
             duration_ms,
             bytes,

@@ -11,9 +11,9 @@ use super::{Head, Mark, Page, Summary};
 use crate::manifest::{File, Manifest};
 use crate::outline::{Day, Outline};
 use crate::packed::{put_list, take_bytes, take_list};
-use crate::piece::Piece;
 use crate::repair::Digest;
 use crate::seal::checksum;
+use crate::segment_name::Segment;
 
 const FORMAT: u64 = 1;
 
@@ -90,9 +90,9 @@ impl Summary {
             put(out, number);
         }
         put_list(out, self.damaged.as_slice());
-        put_list(out, &self.outline.pieces);
-        for piece in &self.outline.pieces {
-            put(out, self.outline.folds.get(piece).copied().unwrap_or(0));
+        put_list(out, &self.outline.segments);
+        for segment in &self.outline.segments {
+            put(out, self.outline.folds.get(segment).copied().unwrap_or(0));
         }
     }
 
@@ -109,9 +109,9 @@ impl Summary {
         (digest.needs_care, digest.has_overlap) = (flags & 1 != 0, flags & 2 != 0);
         let damaged = take_list(bytes)?.pop();
         let mut outline = Outline::from(take_list(bytes)?);
-        for piece in &outline.pieces {
+        for segment in &outline.segments {
             if let count @ 1.. = take(bytes)? {
-                outline.folds.insert(*piece, count);
+                outline.folds.insert(*segment, count);
             }
         }
         Some(Self {
@@ -129,7 +129,7 @@ impl Page {
         put_list(&mut out, &Vec::from_iter(self.files.keys().copied()));
         let mut stamp = 0_u64;
         for file in self.files.values() {
-            let expected = [file.piece.bytes, stamp, file.piece.wall_ms];
+            let expected = [file.segment.bytes, stamp, file.segment.wall_ms];
             for (number, expected) in [file.bytes, file.stamp, file.stored_ms]
                 .iter()
                 .zip(expected)
@@ -142,22 +142,22 @@ impl Page {
         out
     }
 
-    pub(super) fn decode_names(mut bytes: &[u8]) -> Option<Vec<Piece>> {
+    pub(super) fn decode_names(mut bytes: &[u8]) -> Option<Vec<Segment>> {
         take_list(&mut bytes)
     }
 
     pub(super) fn decode(mut bytes: &[u8]) -> Option<Self> {
         let (bytes, mut stamp) = (&mut bytes, 0_u64);
-        let files = take_list(bytes)?.into_iter().map(|piece| {
+        let files = take_list(bytes)?.into_iter().map(|segment| {
             let mut near = |expected: u64| Some(expected.wrapping_add_signed(take_signed(bytes)?));
             let file = File {
-                piece,
-                bytes: near(piece.bytes)?,
+                segment,
+                bytes: near(segment.bytes)?,
                 stamp: near(stamp)?,
-                stored_ms: near(piece.wall_ms)?,
+                stored_ms: near(segment.wall_ms)?,
             };
             stamp = file.stamp;
-            Some((piece, file))
+            Some((segment, file))
         });
         Some(Self {
             files: files.collect::<Option<_>>()?,
@@ -199,10 +199,10 @@ mod tests {
             let mut page = Page::default();
             for (index, (stamp, checksum, kind)) in numbers.into_iter().enumerate() {
                 let name = format!("18000000{index:05}-7-{index}-{}-0-6000-0-9a.flv", index + 1);
-                let piece: Piece = name.parse().unwrap();
-                page.files.insert(piece, File { piece, bytes: 9, stamp, stored_ms: !stamp });
+                let segment: Segment = name.parse().unwrap();
+                page.files.insert(segment, File { segment, bytes: 9, stamp, stored_ms: !stamp });
                 let changes = [Change::Claimed, Change::Verified { checksum, stamp }, Change::Damaged { stamp }];
-                changes[..usize::from(kind % 4)].iter().for_each(|it| page.manifest.apply(&piece, *it));
+                changes[..usize::from(kind % 4)].iter().for_each(|it| page.manifest.apply(&segment, *it));
             }
             prop_assert_eq!(Page::decode(&page.encode()).unwrap().held(), page.held());
             let summary = Summary { checksum: Some(1), ..Summary::of(&page.held()) };

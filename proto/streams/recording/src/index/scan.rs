@@ -90,10 +90,10 @@ impl Scan {
         for day in sorter.days.into_keys() {
             let text = disk.read(&file_of(day))?;
             let names = text.split(|it| *it == b'\n');
-            let pieces = names.filter_map(|it| std::str::from_utf8(it).ok()?.parse().ok());
+            let segments = names.filter_map(|it| std::str::from_utf8(it).ok()?.parse().ok());
             let page = Page {
                 manifest: Manifest::read(&text),
-                files: pieces
+                files: segments
                     .filter_map(|it| Some((it, disk.file(&it)?)))
                     .collect(),
             };

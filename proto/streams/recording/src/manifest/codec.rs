@@ -26,7 +26,7 @@ impl Manifest {
 
     pub(crate) fn decode(bytes: &mut &[u8]) -> Option<Self> {
         let mut before = 0_u64;
-        let entries = take_list(bytes)?.into_iter().map(|piece| {
+        let entries = take_list(bytes)?.into_iter().map(|segment| {
             let (number, mut entry) = (take(bytes)?, Entry::default());
             let mut stamp = || {
                 before = before.wrapping_add_signed(take_signed(bytes)?);
@@ -38,7 +38,7 @@ impl Manifest {
             if number & 1 != 0 {
                 entry.damaged = Some(stamp()?);
             }
-            Some((piece, entry))
+            Some((segment, entry))
         });
         Some(Self {
             entries: entries.collect::<Option<_>>()?,

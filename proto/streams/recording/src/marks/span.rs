@@ -2,7 +2,7 @@
 
 use model::Epoch;
 
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// Two origins may date the same segment differently by this much.
 pub(crate) const DATING_MS: u64 = 1_000;
@@ -25,11 +25,11 @@ pub(crate) struct Publish {
 }
 
 impl Span {
-    pub(crate) const fn of(piece: &Piece) -> Self {
+    pub(crate) const fn of(segment: &Segment) -> Self {
         Self {
-            epoch: piece.epoch,
-            from_ms: piece.wall_ms,
-            until_ms: piece.wall_ms,
+            epoch: segment.epoch,
+            from_ms: segment.wall_ms,
+            until_ms: segment.wall_ms,
         }
     }
 
@@ -41,7 +41,7 @@ impl Span {
 }
 
 impl Publish {
-    pub(crate) const fn of(first: &Piece, last: &Piece) -> Self {
+    pub(crate) const fn of(first: &Segment, last: &Segment) -> Self {
         Self {
             span: Span {
                 until_ms: last.wall_ms,

@@ -8,9 +8,9 @@ use crate::broadcast::{Bound, Trim};
 use crate::{Catalog, Timeline, playlist};
 
 /// Segments of two hours, so that a few of them span several days.
-fn publish(epoch: u64, count: u64) -> impl Iterator<Item = Piece> {
+fn publish(epoch: u64, count: u64) -> impl Iterator<Item = Segment> {
     let duration_ms = 2 * HOUR_MS;
-    (0..count).map(move |number| Piece {
+    (0..count).map(move |number| Segment {
         wall_ms: 1_800_000_000_000 + (epoch * 50 + number) * duration_ms,
         epoch: Epoch(epoch),
         first: number * 100,
@@ -23,7 +23,7 @@ fn publish(epoch: u64, count: u64) -> impl Iterator<Item = Piece> {
     })
 }
 
-fn unfolded(outlined: &Timeline, all: &[Piece]) -> Timeline {
+fn unfolded(outlined: &Timeline, all: &[Segment]) -> Timeline {
     let entries = outlined.entries().iter().flat_map(|it| match it.is_fold() {
         true => it.unfold(all, false).unwrap(),
         false => vec![*it],
@@ -63,11 +63,11 @@ proptest! {
 
         let start = whole.entries()[from % whole.entries().len()];
         let trim = Trim {
-            start: Some(Bound { epoch: start.piece.epoch, seq: start.from + 50, time: MediaTime(start.time.0 + HOUR_MS), offset_ms: 0 }),
+            start: Some(Bound { epoch: start.segment.epoch, seq: start.from + 50, time: MediaTime(start.time.0 + HOUR_MS), offset_ms: 0 }),
             end: Bound::end(&outlined, start.position_ms + (to + 2) * HOUR_MS),
         };
         let trimmed = |it: &Timeline| {
-            Arc::new(Timeline::of_some(it.entries().iter().filter_map(|it| trim.part(&it.piece)?.of_entry(*it))))
+            Arc::new(Timeline::of_some(it.entries().iter().filter_map(|it| trim.part(&it.segment)?.of_entry(*it))))
         };
         let (found, expected) = (unfolded(&trimmed(&outlined), &stored), trimmed(&whole));
         prop_assert_eq!(found.entries(), expected.entries());
@@ -83,7 +83,12 @@ fn a_fold_with_missing_segments_does_not_unfold() {
         .iter()
         .max_by_key(|it| it.folded)
         .unwrap();
-    let inner = Vec::from_iter(fold.unfold(&all, false).unwrap().iter().map(|it| it.piece));
+    let inner = Vec::from_iter(
+        fold.unfold(&all, false)
+            .unwrap()
+            .iter()
+            .map(|it| it.segment),
+    );
     assert_eq!(inner.len(), 10);
     for missing in 0..inner.len() {
         let mut listed = inner.clone();

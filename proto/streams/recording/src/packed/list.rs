@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::{pack, pack_all, unpack, unpack_each};
 use crate::outline::{Day, Outline};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// A set of segments. Clones share their days. An origin's list of a recording in a bucket grows with the recording. Only the repair
 /// unpacks the whole list.
@@ -23,7 +23,7 @@ struct Names {
 }
 
 impl Names {
-    fn pieces(&self) -> Vec<Piece> {
+    fn segments(&self) -> Vec<Segment> {
         unpack(&self.packed).unwrap_or_default()
     }
 }
@@ -33,12 +33,15 @@ impl List {
     #[must_use]
     pub fn unpack(bytes: &[u8]) -> Option<Self> {
         let (mut this, mut day) = (Self::default(), Vec::new());
-        unpack_each(bytes, &mut |piece| {
-            if day.last().is_some_and(|it| Day::of(it) != Day::of(&piece)) {
+        unpack_each(bytes, &mut |segment| {
+            if day
+                .last()
+                .is_some_and(|it| Day::of(it) != Day::of(&segment))
+            {
                 this.insert(&day);
                 day.clear();
             }
-            day.push(piece);
+            day.push(segment);
         })?;
         this.insert(&day);
         Some(this)
@@ -48,16 +51,16 @@ impl List {
     #[must_use]
     pub fn pack(&self) -> Vec<u8> {
         pack_all(
-            &mut self.0.values().flat_map(|it| it.pieces()),
+            &mut self.0.values().flat_map(|it| it.segments()),
             self.count(),
         )
     }
 
     /// Adds segments. That is quickest if they are in order.
-    pub fn insert(&mut self, pieces: &[Piece]) {
-        for some in pieces.chunk_by(|one, next| Day::of(one) == Day::of(next)) {
+    pub fn insert(&mut self, segments: &[Segment]) {
+        for some in segments.chunk_by(|one, next| Day::of(one) == Day::of(next)) {
             let day = Day::of(&some[0]);
-            let mut all = self.0.get(&day).map(|it| it.pieces()).unwrap_or_default();
+            let mut all = self.0.get(&day).map(|it| it.segments()).unwrap_or_default();
             if some.iter().all(|it| all.binary_search(it).is_ok()) {
                 continue;
             }
@@ -78,9 +81,9 @@ impl List {
     pub fn add(&mut self, other: &Self, since_ms: u64) {
         for (day, names) in other.0.range(Day::at(since_ms)..) {
             if self.0.contains_key(day) || day.walls().start < since_ms {
-                let mut pieces = names.pieces();
-                pieces.retain(|it| it.wall_ms >= since_ms);
-                self.insert(&pieces);
+                let mut segments = names.segments();
+                segments.retain(|it| it.wall_ms >= since_ms);
+                self.insert(&segments);
             } else {
                 self.0.insert(*day, names.clone());
             }
@@ -89,14 +92,20 @@ impl List {
 
     /// The oldest segment.
     #[must_use]
-    pub fn first(&self) -> Option<Piece> {
-        self.0.values().next()?.outline.pieces.first().copied()
+    pub fn first(&self) -> Option<Segment> {
+        self.0.values().next()?.outline.segments.first().copied()
     }
 
     /// The newest segment.
     #[must_use]
-    pub fn last(&self) -> Option<Piece> {
-        self.0.values().next_back()?.outline.pieces.last().copied()
+    pub fn last(&self) -> Option<Segment> {
+        self.0
+            .values()
+            .next_back()?
+            .outline
+            .segments
+            .last()
+            .copied()
     }
 
     /// The number of segments.
@@ -116,7 +125,7 @@ impl List {
 
     /// The segments with these wall times, in order. The list ends with the day on which it exceeds `enough` segments.
     #[must_use]
-    pub fn pieces(&self, walls: &Range<u64>, enough: usize) -> Vec<Piece> {
+    pub fn segments(&self, walls: &Range<u64>, enough: usize) -> Vec<Segment> {
         let mut all = Vec::new();
         for (day, names) in self.0.range(Day::at(walls.start)..) {
             if all.len() > enough || day.walls().start >= walls.end {
@@ -124,7 +133,7 @@ impl List {
             }
             all.extend(
                 names
-                    .pieces()
+                    .segments()
                     .iter()
                     .filter(|it| walls.contains(&it.wall_ms)),
             );
@@ -138,7 +147,7 @@ impl List {
         let mut all = Outline::default();
         for (day, names) in &self.0 {
             match day.walls().start < kept.end && kept.start < day.walls().end {
-                true => all.add(&Outline::of(&names.pieces(), kept)),
+                true => all.add(&Outline::of(&names.segments(), kept)),
                 false => all.add(&names.outline),
             }
         }
@@ -155,7 +164,7 @@ mod tests {
     const HOUR_MS: u64 = 3_600_000;
 
     /// The segments of these hours, in order.
-    fn hours(numbers: impl IntoIterator<Item = u64>) -> Vec<Piece> {
+    fn hours(numbers: impl IntoIterator<Item = u64>) -> Vec<Segment> {
         let name = |it: u64| {
             let (wall_ms, next) = (1_766_000_000_000 + it * HOUR_MS, it + 1);
             format!(
@@ -166,7 +175,7 @@ mod tests {
         let mut all = Vec::from_iter(
             numbers
                 .into_iter()
-                .map(|it| name(it).parse::<Piece>().unwrap()),
+                .map(|it| name(it).parse::<Segment>().unwrap()),
         );
         all.sort();
         all.dedup();
@@ -195,8 +204,8 @@ mod tests {
             prop_assert_eq!((list.count(), list.bytes()), (all.len(), 900 * all.len() as u64));
             prop_assert_eq!(list.outline(&walls), Outline::of(&all, &walls));
             let within = Vec::from_iter(all.into_iter().filter(|it| walls.contains(&it.wall_ms)));
-            prop_assert_eq!(&list.pieces(&walls, usize::MAX), &within);
-            let some = list.pieces(&walls, 5);
+            prop_assert_eq!(&list.segments(&walls, usize::MAX), &within);
+            let some = list.segments(&walls, 5);
             prop_assert!(within.starts_with(&some) && (within.len().min(6)..30).contains(&some.len()));
         }
     }

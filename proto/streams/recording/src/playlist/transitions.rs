@@ -12,9 +12,9 @@ use crate::catalog::{LogStart, Recording};
 /// A recording, and a player that reloads its playlist.
 struct World {
     catalog: Catalog,
-    stored: Vec<Piece>,
+    stored: Vec<Segment>,
     /// The segment that is being made.
-    open: Piece,
+    open: Segment,
     /// The URL and the discontinuity number of each media sequence number.
     seen: BTreeMap<u64, (String, u64)>,
     /// The lines that must stay, and the media sequence numbers of the last playlist.
@@ -41,25 +41,25 @@ impl World {
 
     /// Stores so much of the open segment. A whole one is followed by the next.
     fn store(&mut self, duration_ms: u64, is_whole: bool, is_noted: bool) {
-        let piece = Piece {
+        let segment = Segment {
             next: self.open.first + duration_ms / 20,
             duration_ms,
             ..self.open
         };
-        self.stored.push(piece);
+        self.stored.push(segment);
         if is_noted {
-            self.catalog.note_stored(&piece);
+            self.catalog.note_stored(&segment);
             if is_whole {
-                self.catalog.note_whole(&piece);
+                self.catalog.note_whole(&segment);
             }
-            if !self.catalog.is_numbered(&piece) {
+            if !self.catalog.is_numbered(&segment) {
                 self.repair();
             }
         }
         if is_whole {
             self.open.wall_ms += duration_ms;
             self.open.time.0 += duration_ms;
-            self.open.first = piece.next;
+            self.open.first = segment.next;
         }
     }
 
@@ -75,7 +75,7 @@ impl World {
     fn publish_again(&mut self, mode: RecordMode) {
         let epoch = Epoch(self.open.epoch.0 + 1);
         (self.catalog.bound, self.catalog.last) = (epoch, epoch);
-        self.open = Piece {
+        self.open = Segment {
             wall_ms: self.open.wall_ms + 20_000,
             epoch,
             first: 3,
@@ -87,15 +87,15 @@ impl World {
 
     /// Removes all but the newest segments, as retention does.
     fn keep(&mut self, count: usize) {
-        let played = Timeline::of(&self.catalog, self.stored.clone()).pieces();
+        let played = Timeline::of(&self.catalog, self.stored.clone()).segments();
         if let Some(oldest) = played.len().checked_sub(count).map(|index| played[index]) {
             self.stored
-                .retain(|piece| piece.wall_ms >= oldest.piece.wall_ms);
+                .retain(|segment| segment.wall_ms >= oldest.segment.wall_ms);
         }
     }
 
     /// The playlist at an edge that knows only the stored row and these segments.
-    fn text_of(&self, stored: &[Piece], is_growing: bool, keeps_all: bool) -> String {
+    fn text_of(&self, stored: &[Segment], is_growing: bool, keeps_all: bool) -> String {
         let catalog = Catalog {
             recording: Recording::decode(&self.catalog.recording.encode()).unwrap(),
             ..self.catalog.clone()

@@ -43,7 +43,7 @@ impl Digest {
     #[must_use]
     pub fn of(all: &[Held]) -> Self {
         let overlaps = |[one, next]: &[Held; 2]| {
-            one.piece.epoch == next.piece.epoch && next.piece.first < one.piece.next
+            one.segment.epoch == next.segment.epoch && next.segment.first < one.segment.next
         };
         let mut digest = Self {
             oldest_ms: u64::MAX,
@@ -51,15 +51,20 @@ impl Digest {
             ..Self::default()
         };
         for held in all {
-            let piece = &held.piece;
+            let segment = &held.segment;
             if held.is_offered() {
-                let numbers = [piece.wall_ms, piece.epoch.0, piece.first, piece.next];
+                let numbers = [
+                    segment.wall_ms,
+                    segment.epoch.0,
+                    segment.first,
+                    segment.next,
+                ];
                 let hash = numbers.into_iter().fold(digest.hash, Self::mix);
-                digest.hash = Self::mix(hash, piece.bytes).max(1);
+                digest.hash = Self::mix(hash, segment.bytes).max(1);
                 digest.count += 1;
             }
             if takes_space(held) {
-                digest.bytes = digest.bytes.saturating_add(piece.bytes);
+                digest.bytes = digest.bytes.saturating_add(segment.bytes);
                 digest.oldest_ms = digest.oldest_ms.min(held.dated_ms());
             }
             digest.unverified += u64::from(held.condition == Condition::Unverified);

@@ -10,8 +10,8 @@ use model::date::SET_SINCE_MS;
 use super::Digest;
 use super::agenda::{Agenda, Fault, OnFailure};
 use crate::manifest::Held;
-use crate::piece::Piece;
 use crate::retention::{self, is_due, is_roomy, is_undated, millis};
+use crate::segment_name::Segment;
 
 /// See the [module](self).
 #[derive(Debug)]
@@ -74,11 +74,11 @@ pub enum Step {
     /// Compare a recording in the folder with its manifest: [`Answer::Survey`].
     Survey(StreamKey),
     /// Give the files of these [undated](retention::is_undated) segments the present time. Their age counts from then.
-    Redate(StreamKey, Vec<Piece>),
+    Redate(StreamKey, Vec<Segment>),
     /// Remove segments for good.
-    Remove(StreamKey, Vec<Piece>),
+    Remove(StreamKey, Vec<Segment>),
     /// Move segments to the trash.
-    Discard(StreamKey, Vec<Piece>),
+    Discard(StreamKey, Vec<Segment>),
     /// Empty the trash.
     EmptyTrash {
         /// What was moved there before this wall time is due.
@@ -245,22 +245,23 @@ impl Expiry {
 
     fn redate(&mut self) -> Option<Step> {
         let undated = self.surveyed.iter().filter(|it| is_undated(it));
-        let pieces: Vec<Piece> = undated.map(|it| it.piece).collect();
+        let segments: Vec<Segment> = undated.map(|it| it.segment).collect();
         let key = self.due.last()?.0.clone();
-        if pieces.is_empty() || !self.is_clock_set() {
+        if segments.is_empty() || !self.is_clock_set() {
             return None;
         }
         self.agenda
-            .attempt(Step::Redate(key, pieces), OnFailure::FailLater)
+            .attempt(Step::Redate(key, segments), OnFailure::FailLater)
     }
 
     fn remove(&mut self) -> Option<Step> {
         let ((key, due), all) = (self.due.pop()?, std::mem::take(&mut self.surveyed));
         let old = all.iter().filter(|it| is_due(it, due.before_ms));
-        let pieces = Some(Vec::from_iter(old.map(|it| it.piece))).filter(|it| !it.is_empty())?;
+        let segments =
+            Some(Vec::from_iter(old.map(|it| it.segment))).filter(|it| !it.is_empty())?;
         let step = match due.uses_trash {
-            true => Step::Discard(key, pieces),
-            false => Step::Remove(key, pieces),
+            true => Step::Discard(key, segments),
+            false => Step::Remove(key, segments),
         };
         self.agenda.attempt(step, OnFailure::FailLater)
     }

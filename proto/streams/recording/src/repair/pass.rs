@@ -45,7 +45,7 @@ use self::verification::Verification;
 pub use self::verification::{SAMPLE_BYTES, Scope, from_anywhere};
 use super::agenda::{self, Agenda, Fault};
 use crate::catalog::Catalog;
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 type Task = agenda::Task<Pass, Step>;
 
@@ -61,7 +61,7 @@ pub struct Pass {
     has_catalog: bool,
     listing: Listing,
     /// The answer to the last [`Step::List`].
-    listed: Vec<Piece>,
+    listed: Vec<Segment>,
     update: Update,
     copies: Copies,
     removal: Removal,
@@ -184,7 +184,7 @@ impl Pass {
 
     /// Takes over the segments that the object store had before the catalog: after an upgrade, a restore, or a change of the store.
     #[must_use]
-    pub fn take_over(setup: Setup, uploaded: Vec<Piece>) -> Self {
+    pub fn take_over(setup: Setup, uploaded: Vec<Segment>) -> Self {
         let mut pass = Self::new(
             setup,
             &[
@@ -293,7 +293,7 @@ impl Pass {
                 (self.listing.folders, self.listing.own) = (others, own);
             }
             Answer::Survey(own) => self.listing.own = own,
-            Answer::Listed(pieces) => self.listed = pieces,
+            Answer::Listed(segments) => self.listed = segments,
             Answer::Owner(owner) => self.update.owner = Some(owner),
             Answer::Neighbours(logs) => self.removal.neighbours = logs,
             Answer::Evidence(evidence) => self.removal.evidence = evidence,

@@ -25,8 +25,8 @@ use self::sweep::{Depth, Sweeps};
 use super::pass::{Event, LeftAlone, Place, Work};
 use super::{Fault, Health};
 use crate::manifest::Condition;
-use crate::piece::Piece;
 use crate::retention;
+use crate::segment_name::Segment;
 
 /// The shortest pause before failed work is tried again.
 pub const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -60,7 +60,7 @@ pub struct Schedule {
     /// These maps have only recordings with a count above 0.
     missing: BTreeMap<StreamKey, u64>,
     unverified: BTreeMap<StreamKey, u64>,
-    damaged: BTreeMap<StreamKey, Vec<Piece>>,
+    damaged: BTreeMap<StreamKey, Vec<Segment>>,
     left: BTreeMap<(StreamKey, Place), LeftAlone>,
     evicted_before_ms: u64,
     is_unwritable: bool,
@@ -234,9 +234,9 @@ impl Schedule {
             Event::Unverified(count) => self.set_unverified(key, *count),
             Event::Lost(lost) => {
                 let damaged = lost.iter().filter(|it| it.condition == Condition::Damaged);
-                match Vec::from_iter(damaged.map(|it| it.piece)) {
-                    pieces if pieces.is_empty() => self.damaged.remove(key),
-                    pieces => self.damaged.insert(key.clone(), pieces),
+                match Vec::from_iter(damaged.map(|it| it.segment)) {
+                    segments if segments.is_empty() => self.damaged.remove(key),
+                    segments => self.damaged.insert(key.clone(), segments),
                 };
             }
             Event::Left(place, left) => {
@@ -307,7 +307,7 @@ impl Schedule {
 
     /// The damaged files in the folder of which no origin has a good copy, in order.
     #[must_use]
-    pub const fn damaged(&self) -> &BTreeMap<StreamKey, Vec<Piece>> {
+    pub const fn damaged(&self) -> &BTreeMap<StreamKey, Vec<Segment>> {
         &self.damaged
     }
 

@@ -8,7 +8,7 @@ const POLICY: Policy = Policy {
     expired_before_ms: 0,
 };
 
-fn piece(first: u64) -> Piece {
+fn segment(first: u64) -> Segment {
     let (wall_ms, next) = (1_766_000_000_000 + 1_000 * first, first + 1);
     let name = format!("{wall_ms}-7-{first}-{next}-{first}-1-0-100a.flv");
     name.parse().unwrap()
@@ -20,17 +20,17 @@ fn key() -> StreamKey {
 
 fn held(own: &[(u64, Condition)]) -> Vec<Held> {
     let held = |&(first, condition): &(u64, Condition)| Held {
-        piece: piece(first),
+        segment: segment(first),
         condition,
         stored_ms: 0,
     };
     own.iter().map(held).collect()
 }
 
-fn store<'a>(name: &'a str, pieces: Option<&'a [Piece]>) -> Store<'a> {
+fn store<'a>(name: &'a str, segments: Option<&'a [Segment]>) -> Store<'a> {
     Store {
         name,
-        pieces,
+        segments,
         ..Store::default()
     }
 }
@@ -53,14 +53,14 @@ fn listed(shortages: &[Shortage]) -> Vec<(u64, Vec<usize>)> {
     let one = |it: &Shortage| {
         let mut stores = it.stores.clone();
         stores.sort_unstable();
-        (it.held.piece.first, stores)
+        (it.held.segment.first, stores)
     };
     shortages.iter().map(one).collect()
 }
 
 #[test]
 fn the_origin_with_the_only_copy_sends_it_to_one_that_answers() {
-    let (own, second) = ([(0, Verified), (1, Verified)], [piece(1), piece(2)]);
+    let (own, second) = ([(0, Verified), (1, Verified)], [segment(1), segment(2)]);
     for (third, expected) in [(Some(&[][..]), vec![0, 1]), (None, vec![0])] {
         let others = [store("b", Some(&second)), store("c", third)];
         let plan = with_survey(&own, &others, |it| it.plan(POLICY));
@@ -71,7 +71,7 @@ fn the_origin_with_the_only_copy_sends_it_to_one_that_answers() {
 #[test]
 fn an_origin_that_evicts_gets_no_old_copy_but_the_others_do() {
     let small = Store {
-        evicted_before_ms: piece(1).wall_ms,
+        evicted_before_ms: segment(1).wall_ms,
         ..store("b", Some(&[]))
     };
     let own = [(0, Verified), (1, Verified)];
@@ -85,21 +85,21 @@ fn an_origin_that_evicts_gets_no_old_copy_but_the_others_do() {
 #[test]
 fn expired_segments_are_not_restored() {
     let policy = Policy {
-        expired_before_ms: piece(2).wall_ms,
+        expired_before_ms: segment(2).wall_ms,
         ..POLICY
     };
     let others = [store("b", Some(&[]))];
     let plan = with_survey(&[(0, Verified), (1, Vanished)], &others, |it| {
         it.plan(policy)
     });
-    assert_eq!((plan.missing(), plan.forgotten), (0, vec![piece(1)]));
+    assert_eq!((plan.missing(), plan.forgotten), (0, vec![segment(1)]));
 }
 
 #[test]
 fn a_bad_copy_is_never_sent_and_is_lost_only_if_all_origins_say_so() {
     let (own, second) = (
         [(0, Damaged), (1, Vanished), (2, Damaged)],
-        [piece(0), piece(1)],
+        [segment(0), segment(1)],
     );
     let others = [store("b", Some(&second)), store("c", Some(&[]))];
     let plan = with_survey(&own, &others, |it| it.plan(POLICY));
@@ -113,7 +113,7 @@ fn a_bad_copy_is_never_sent_and_is_lost_only_if_all_origins_say_so() {
 
 #[test]
 fn what_no_remaining_origin_has_is_stranded() {
-    let kept = [piece(0)];
+    let kept = [segment(0)];
     let own = [(0, Verified), (1, Verified)];
     let stranded = with_survey(&own, &[store("b", Some(&kept))], |it| it.stranded());
     assert_eq!(listed(&stranded), [(1, vec![0])]);
@@ -121,7 +121,7 @@ fn what_no_remaining_origin_has_is_stranded() {
 
 #[test]
 fn digests_count_the_same_missing_copies_as_lists_or_ask_for_the_lists() {
-    let (own, all) = ([(0, Verified), (1, Verified)], [piece(0), piece(1)]);
+    let (own, all) = ([(0, Verified), (1, Verified)], [segment(0), segment(1)]);
     let mut catalog = Catalog::default();
     catalog.adopt(all, true);
     let lists = [None, Some(&all[..0]), Some(&all[..1]), Some(&all[..])];
@@ -133,7 +133,9 @@ fn digests_count_the_same_missing_copies_as_lists_or_ask_for_the_lists() {
         let others = [store("b", second), store("c", third)];
         let offers = others.each_ref().map(|it| Offer {
             name: it.name,
-            hash: it.pieces.map(|it| Digest::of(&held(&own[..it.len()])).hash),
+            hash: it
+                .segments
+                .map(|it| Digest::of(&held(&own[..it.len()])).hash),
             evicted_before_ms: 0,
         });
         for copies in 1..=3 {
@@ -150,11 +152,11 @@ fn digests_count_the_same_missing_copies_as_lists_or_ask_for_the_lists() {
 #[test]
 fn digests_do_not_settle_a_recording_whose_row_counts_a_covered_segment() {
     // The publish has moved in the middle of a segment, and the next origin has stored the whole one.
-    let (short, mut catalog) = (piece(0), Catalog::default());
-    let own = [short, Piece { next: 2, ..short }].map(|piece| {
-        catalog.note_stored(&piece);
+    let (short, mut catalog) = (segment(0), Catalog::default());
+    let own = [short, Segment { next: 2, ..short }].map(|segment| {
+        catalog.note_stored(&segment);
         Held {
-            piece,
+            segment,
             condition: Verified,
             stored_ms: 0,
         }

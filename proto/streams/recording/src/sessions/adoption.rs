@@ -22,10 +22,10 @@ impl Session<'_> {
             return row.clone();
         }
         let is_private = self.entries().any(|it| {
-            let label = it.piece.label().map(|label| label.visibility);
-            label.unwrap_or(decisions.unlabelled.of(&it.piece)) == Visibility::Private
+            let label = it.segment.label().map(|label| label.visibility);
+            label.unwrap_or(decisions.unlabelled.of(&it.segment)) == Visibility::Private
         });
-        let first = self.publishes[0][0].piece;
+        let first = self.publishes[0][0].segment;
         let mut row = Broadcast {
             ending: Some(Ending::OffAir),
             is_private,

@@ -9,8 +9,8 @@ const NOW: u64 = 1_798_350_920_000;
 const GAP_MS: u64 = 300_000;
 
 /// A publish of 12 s that began so many seconds after [`NOW`].
-fn publish(epoch: u64, began: u64) -> [Piece; 2] {
-    [0, 1].map(|number| Piece {
+fn publish(epoch: u64, began: u64) -> [Segment; 2] {
+    [0, 1].map(|number| Segment {
         wall_ms: NOW + began * 1_000 + number * 6_000,
         epoch: Epoch(epoch),
         first: number * 100,
@@ -23,15 +23,15 @@ fn publish(epoch: u64, began: u64) -> [Piece; 2] {
     })
 }
 
-fn withholds(marks: &Marks, piece: &Piece) -> bool {
+fn withholds(marks: &Marks, segment: &Segment) -> bool {
     let decisions = Decisions::from(marks.clone());
-    decisions.part_for(piece, Audience::Invited).is_none()
+    decisions.part_for(segment, Audience::Invited).is_none()
 }
 
 /// The stores and the log of one stream.
 struct World {
     catalog: Catalog,
-    pieces: Vec<Piece>,
+    segments: Vec<Segment>,
 }
 
 impl World {
@@ -44,7 +44,7 @@ impl World {
                 start: LogStart::default(),
                 ..Catalog::default()
             },
-            pieces: Vec::new(),
+            segments: Vec::new(),
         };
         for (epoch, began) in publishes {
             world.record(epoch, began);
@@ -53,9 +53,9 @@ impl World {
     }
 
     fn record(&mut self, epoch: u64, began: u64) {
-        for piece in publish(epoch, began) {
-            self.catalog.note_stored(&piece);
-            self.pieces.push(piece);
+        for segment in publish(epoch, began) {
+            self.catalog.note_stored(&segment);
+            self.segments.push(segment);
         }
         Arc::make_mut(&mut self.catalog.decisions)
             .marks
@@ -67,7 +67,7 @@ impl World {
             decisions: self.catalog.decisions.clone(),
             gap_ms: GAP_MS,
         };
-        let timeline = Timeline::of(&self.catalog, self.pieces.clone());
+        let timeline = Timeline::of(&self.catalog, self.segments.clone());
         (grouping, timeline.into())
     }
 
@@ -95,7 +95,7 @@ impl World {
         let change = session.delete(&timeline, &self.catalog.recording, true);
         let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
         marks.apply(&change, None).unwrap();
-        self.catalog.note_deleted(self.pieces.clone(), true);
+        self.catalog.note_deleted(self.segments.clone(), true);
     }
 }
 
@@ -130,16 +130,16 @@ fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
     world.record(7, 1_040);
     world.record(8, 2_000);
     assert_eq!(world.shown(), [[4], [8]]);
-    for piece in &world.pieces {
-        let is_hidden = (5..=7).contains(&piece.epoch.0);
+    for segment in &world.segments {
+        let is_hidden = (5..=7).contains(&segment.epoch.0);
         assert_eq!(
-            withholds(&world.catalog.decisions.marks, piece),
+            withholds(&world.catalog.decisions.marks, segment),
             is_hidden,
-            "{piece}"
+            "{segment}"
         );
     }
 
-    world.pieces.retain(|it| it.epoch >= Epoch(7));
+    world.segments.retain(|it| it.epoch >= Epoch(7));
     assert_eq!(world.shown(), [[8]]);
     world.label(7, None, Some(false));
     assert_eq!(world.shown(), [[7], [8]]);
@@ -152,7 +152,7 @@ fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
 fn hiding_reaches_a_publish_that_only_a_silent_origin_has() {
     let mut world = World::of([(5, 0), (6, 20)]);
     world.label(5, Some("Easter"), None);
-    let unseen = world.pieces.split_off(2);
+    let unseen = world.segments.split_off(2);
     world.label(5, None, Some(true));
     Arc::make_mut(&mut world.catalog.decisions)
         .marks
@@ -173,7 +173,7 @@ fn a_deletion_makes_garbage_of_one_session_and_the_summary_follows() {
         let revision = world.catalog.recording.revision();
         world.delete(id, None);
         garbage.extend(publish(id, id * 1_000));
-        assert_eq!(world.catalog.garbage(world.pieces.clone()), garbage);
+        assert_eq!(world.catalog.garbage(world.segments.clone()), garbage);
         let summary = world.catalog.recording.summary().unwrap();
         let (_, timeline) = world.view();
         assert_eq!(summary.duration_ms, timeline.duration_ms());
@@ -185,14 +185,14 @@ fn a_deletion_makes_garbage_of_one_session_and_the_summary_follows() {
 #[test]
 fn a_deletion_covers_the_end_that_only_a_silent_origin_has() {
     let mut world = World::of([(5, 0)]);
-    let third = Piece {
+    let third = Segment {
         wall_ms: NOW + 12_000,
         first: 200,
         next: 300,
-        ..world.pieces[1]
+        ..world.segments[1]
     };
     world.catalog.note_stored(&third);
-    world.pieces.truncate(1);
+    world.segments.truncate(1);
     world.delete(5, None);
     assert_eq!(world.catalog.garbage([third]), [third]);
 }
@@ -202,7 +202,7 @@ fn sessions_of_two_logs_with_one_epoch_are_marked_apart() {
     let mut world = World::of([]);
     // The second begins before the first would have ended: it was published faster than it plays.
     world.catalog = Catalog::default();
-    world.pieces = [publish(5, 0), publish(5, 8)].concat();
+    world.segments = [publish(5, 0), publish(5, 8)].concat();
     assert_eq!(world.shown(), [[5], [5]]);
     let (grouping, timeline) = world.view();
     let (id, began) = (Epoch(5), None);
@@ -213,18 +213,18 @@ fn sessions_of_two_logs_with_one_epoch_are_marked_apart() {
     world.label(5, None, Some(true));
     assert_eq!(world.shown(), [[5]]);
     world.delete(5, Some(NOW / 1_000));
-    assert_eq!(world.catalog.garbage(world.pieces.clone()), publish(5, 0));
+    assert_eq!(world.catalog.garbage(world.segments.clone()), publish(5, 0));
     assert!(world.shown().is_empty());
 }
 
 #[test]
 fn a_full_row_refuses_titles_before_hiding_and_makes_room_when_segments_are_gone() {
-    let pieces = (0..5_000).flat_map(|it| publish(100_000_000 + it, it * 1_000));
-    let pieces: Vec<Piece> = pieces.collect();
+    let segments = (0..5_000).flat_map(|it| publish(100_000_000 + it, it * 1_000));
+    let segments: Vec<Segment> = segments.collect();
     let grouping = Grouping::default();
     let title: Title = "x".repeat(30).parse().unwrap();
     let change = |index: usize, title, is_hidden| {
-        let timeline = Timeline::new(pieces[2 * index..][..2].iter().copied());
+        let timeline = Timeline::new(segments[2 * index..][..2].iter().copied());
         grouping.sessions(&timeline)[0].relabel(&timeline, title, is_hidden, false)
     };
     let mut marks = Marks::default();
@@ -235,17 +235,17 @@ fn a_full_row_refuses_titles_before_hiding_and_makes_room_when_segments_are_gone
     let full = (titled..).find(|it| marks.apply(&hide(*it), None).is_err());
     let full = full.unwrap();
     assert!(full > titled + 600, "{full}");
-    assert!(!withholds(&marks, &pieces[2 * full]));
+    assert!(!withholds(&marks, &segments[2 * full]));
 
-    let (epoch, command_ms) = (pieces[9_999].epoch, NOW);
+    let (epoch, command_ms) = (segments[9_999].epoch, NOW);
     marks.end(Stop { epoch, command_ms }).unwrap();
     let stored = |from: usize| Inventory {
-        pieces: &pieces[2 * from..],
+        segments: &segments[2 * from..],
         newest: epoch,
     };
     assert_eq!(marks.apply(&hide(full), Some(stored(0))), Err(Full));
     marks.apply(&hide(full), Some(stored(10))).unwrap();
-    assert!((titled..=full).all(|it| withholds(&marks, &pieces[2 * it])));
+    assert!((titled..=full).all(|it| withholds(&marks, &segments[2 * it])));
     assert_eq!(Marks::decode(&marks.encode()), Some(marks));
 }
 

@@ -33,7 +33,7 @@ impl Bound {
     pub fn end(timeline: &Timeline, offset_ms: u64) -> Option<Self> {
         let entry = timeline.entries().get(timeline.find(offset_ms))?;
         (offset_ms < timeline.duration_ms()).then(|| Self {
-            epoch: entry.piece.epoch,
+            epoch: entry.segment.epoch,
             seq: 0,
             time: entry.time_at(offset_ms),
             offset_ms,

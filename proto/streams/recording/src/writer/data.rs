@@ -11,9 +11,9 @@ use model::{Class, Frame, MediaTime, Position, RecordMode};
 use segment::data::Interval;
 
 use super::{Finished, encode, length};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
-/// [`Piece::discontinuity`] of these segments. Cuts count from 0.
+/// [`Segment::discontinuity`] of these segments. Cuts count from 0.
 const WITHOUT_MEDIA: u64 = 4_294_967_295;
 
 /// A segment ends when no frame has come for this many milliseconds.
@@ -28,7 +28,7 @@ const BYTES_MAX: u64 = 4 << 20;
 /// Messages within this many milliseconds before the first media frame are part of its segment. Many encoders send some.
 const PRELUDE_MS: u64 = 500;
 
-impl Piece {
+impl Segment {
     /// Whether the segment has audio or video. Otherwise it has only data messages, and HLS leaves it out.
     #[must_use]
     pub const fn has_media(&self) -> bool {
@@ -109,7 +109,7 @@ impl Messages {
     pub(super) fn finished(&self, mode: RecordMode) -> Finished {
         let (data, bytes) = encode(&self.in_force, &self.frames);
         let end = self.time.0 + u64::from(!self.is_announced);
-        let piece = Piece {
+        let segment = Segment {
             wall_ms: self.first.wall_ms,
             epoch: self.at.epoch,
             first: self.at.seq,
@@ -120,6 +120,6 @@ impl Messages {
             bytes,
             mode,
         };
-        Finished { piece, data }
+        Finished { segment, data }
     }
 }

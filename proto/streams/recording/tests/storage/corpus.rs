@@ -20,15 +20,15 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 #[test]
-fn every_input_of_the_corpus_has_pieces() {
+fn every_input_of_the_corpus_has_segments() {
     let inputs = corpus();
-    let pieces: Vec<usize> = inputs
+    let segments: Vec<usize> = inputs
         .iter()
         .map(|input| fuzzing::run(input, Instant::now()))
         .collect();
     assert!(
-        pieces.len() >= 6 && pieces.iter().all(|pieces| *pieces > 0),
-        "{pieces:?}"
+        segments.len() >= 6 && segments.iter().all(|segments| *segments > 0),
+        "{segments:?}"
     );
 }
 

@@ -61,16 +61,16 @@ fn record(frames: &[Sequenced], skew: u64) -> (Vec<Finished>, Writer) {
 
 /// The times at which a player gets the frames of a class.
 fn play(stored: &[Finished], class: Class) -> Vec<u64> {
-    let timeline = Timeline::new(stored.iter().map(|it| it.piece));
+    let timeline = Timeline::new(stored.iter().map(|it| it.segment));
     let mut player = Player::new(Arc::new(timeline), false, Wanted::default());
     let (mut now, mut times) = (Instant::now(), Vec::new());
     loop {
         match player.next(now) {
             Next::Frame(frame, time) => times.extend((frame.class == class).then_some(time.0)),
-            Next::Load(piece) => {
-                let file = &stored.iter().find(|it| it.piece == piece).unwrap().data;
-                let content = Content::read(&piece, BytesMut::from(&file.concat()[..]));
-                player.handle_content(&piece, Some(Arc::new(content.unwrap())));
+            Next::Load(segment) => {
+                let file = &stored.iter().find(|it| it.segment == segment).unwrap().data;
+                let content = Content::read(&segment, BytesMut::from(&file.concat()[..]));
+                player.handle_content(&segment, Some(Arc::new(content.unwrap())));
             }
             Next::Wait(until) => now = until,
             Next::Complete => return times,
@@ -89,16 +89,20 @@ fn messages_before_the_media_keep_their_times_and_hls_begins_with_the_media() {
         assert_eq!(play(&stored, Class::Data), times);
         let video: Vec<_> = (0..200).map(|it| begin + it * 40).collect();
         assert_eq!(play(&stored, Class::Key), video);
-        assert_eq!(stored[0].piece.has_media(), begin == 0);
+        assert_eq!(stored[0].segment.has_media(), begin == 0);
 
         let mut catalog = Catalog::default();
         for finished in &stored {
-            assert!(catalog.note_stored(&finished.piece));
+            assert!(catalog.note_stored(&finished.segment));
         }
-        let pieces = || stored.iter().map(|it| it.piece);
-        catalog.renumber(Vec::from_iter(pieces()), true);
-        let text = playlist(&Timeline::new(pieces()).numbered(&catalog, true), false, "");
-        let with_media = pieces().filter(selvage_recording::Piece::has_media);
+        let segments = || stored.iter().map(|it| it.segment);
+        catalog.renumber(Vec::from_iter(segments()), true);
+        let text = playlist(
+            &Timeline::new(segments()).numbered(&catalog, true),
+            false,
+            "",
+        );
+        let with_media = segments().filter(selvage_recording::Segment::has_media);
         assert_eq!(
             text.matches("#EXTINF").count(),
             with_media.count(),

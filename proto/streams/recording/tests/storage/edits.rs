@@ -5,7 +5,7 @@ use model::{Class, Frame, Kind};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use selvage_recording::Content;
-use selvage_recording::film::{Unplayable, mp4};
+use selvage_recording::vod::{Unplayable, mp4};
 
 fn boxed(name: &[u8; 4], parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
@@ -108,11 +108,11 @@ impl File {
     }
 
     fn contents(&self) -> Result<Vec<Content>, Unplayable> {
-        let film = mp4::Reader::new(&self.index(), 2 * OFFSET)?.finish(1_798_081_300_000)?;
+        let vod = mp4::Reader::new(&self.index(), 2 * OFFSET)?.finish(1_798_081_300_000)?;
         let read = |at: u64, len| Ok(BytesMut::from(&(at - OFFSET).to_le_bytes()[..len]));
-        let contents = film.pieces().map(|piece| {
-            let data = film.file(&piece, read).unwrap().unwrap().concat();
-            Content::read(&piece, BytesMut::from(&data[..])).unwrap()
+        let contents = vod.segments().map(|segment| {
+            let data = vod.file(&segment, read).unwrap().unwrap().concat();
+            Content::read(&segment, BytesMut::from(&data[..])).unwrap()
         });
         Ok(contents.collect())
     }
@@ -180,11 +180,11 @@ fn frames_that_are_shown_before_their_key_frame_are_kept() {
     let mut index = video(&[]).index();
     let at = index.windows(4).position(|it| it == b"ctts").unwrap() + 12;
     index[at..at + 24].copy_from_slice(&numbers([1, 3 * STEP, 1, 0, 1, 0]));
-    let film = mp4::Reader::new(&index, 2 * OFFSET)
+    let vod = mp4::Reader::new(&index, 2 * OFFSET)
         .unwrap()
         .finish(1)
         .unwrap();
-    assert_eq!(film.pieces().last().unwrap().next, 100);
+    assert_eq!(vod.segments().last().unwrap().next, 100);
 }
 
 #[test]

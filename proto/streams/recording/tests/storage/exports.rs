@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use model::{Epoch, Frame, Kind, MediaTime, Position, RecordMode, Sequenced};
 use proptest::prelude::*;
 use recording::{
-    Content, EntityTag, Export, Exporter, File, Format, Piece, Plan, Timeline, Version,
+    Content, EntityTag, Export, Exporter, File, Format, Plan, Segment, Timeline, Version,
 };
 use selvage_recording as recording;
 
@@ -53,7 +53,7 @@ fn video(ms: u64, number: usize, is_key: bool, composition: i8) -> Frame {
 
 /// Segments of `len` frames. Each has a discontinuity of its own, so that plans read all of them.
 fn stored(frames: &[Frame], len: usize) -> (Timeline, Vec<Content>) {
-    let (mut pieces, mut contents) = (Vec::new(), Vec::<Content>::new());
+    let (mut segments, mut contents) = (Vec::new(), Vec::<Content>::new());
     let mut first = 0;
     for frames in frames.chunks(len) {
         let before = contents.last();
@@ -67,7 +67,7 @@ fn stored(frames: &[Frame], len: usize) -> (Timeline, Vec<Content>) {
         let time = frames[0].time;
         let end = frames.iter().map(|it| it.time.0).max().unwrap();
         let epoch = Epoch(1);
-        pieces.push(Piece {
+        segments.push(Segment {
             wall_ms: 1_798_000_000_000 + first,
             epoch,
             first,
@@ -90,7 +90,7 @@ fn stored(frames: &[Frame], len: usize) -> (Timeline, Vec<Content>) {
             bytes,
         });
     }
-    (Timeline::new(pieces), contents)
+    (Timeline::new(segments), contents)
 }
 
 fn export(format: Format, is_planned: bool, timeline: &Timeline, contents: &[Content]) -> Export {
@@ -217,10 +217,10 @@ fn a_tag_names_the_segments_of_its_version_while_the_recording_only_grows() {
         assert_eq!(entries.as_deref(), Some(before.entries()), "{count}");
     }
     let (later, _) = radio(1_000);
-    let pieces = || later.entries().iter().map(|entry| entry.piece);
+    let segments = || later.entries().iter().map(|entry| entry.segment);
     let epoch = Epoch(2);
-    let replaced = Timeline::new(pieces().map(|piece| Piece { epoch, ..piece }));
-    for other in [radio(240).0, replaced, Timeline::new(pieces().skip(1))] {
+    let replaced = Timeline::new(segments().map(|segment| Segment { epoch, ..segment }));
+    for other in [radio(240).0, replaced, Timeline::new(segments().skip(1))] {
         assert_eq!(version.entries(other.entries()), None);
     }
 }
@@ -230,9 +230,9 @@ fn a_tag_names_the_segments_of_its_version_while_the_recording_only_grows() {
 fn the_bytes_of_files_change_only_with_the_revision() {
     let name = "1798081233550-14-3-32-0-2120-0-6026a.flv";
     let stored = std::fs::read(format!("tests/format-1/{name}")).unwrap();
-    let piece: Piece = name.parse().unwrap();
-    let contents = [Content::read(&piece, BytesMut::from(&stored[..])).unwrap()];
-    let timeline = Timeline::new([piece]);
+    let segment: Segment = name.parse().unwrap();
+    let contents = [Content::read(&segment, BytesMut::from(&stored[..])).unwrap()];
+    let timeline = Timeline::new([segment]);
     let mut sum = 0_u64;
     for (format, is_planned) in LAYOUTS {
         let file = &export(format, is_planned, &timeline, &contents).files[0];

@@ -10,6 +10,6 @@ mod corpus;
 mod data;
 mod edits;
 mod exports;
-mod films;
 mod formats;
 mod recording;
+mod vod_files;

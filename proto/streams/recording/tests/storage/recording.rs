@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use model::{Class, Epoch, Kind, MediaTime, Position, RecordMode, Sequenced};
 use segment::Cutter;
 use selvage_recording::{
-    Content, Exporter, Finished, Format, Next, Piece, Player, Timeline, Wanted, Writer,
+    Content, Exporter, Finished, Format, Next, Player, Segment, Timeline, Wanted, Writer,
 };
 
 const NOW: u64 = 1_766_000_000_000;
@@ -64,7 +64,7 @@ fn publish(epoch: u64, pictures: u64, gop: u64) -> Vec<Sequenced> {
         .collect()
 }
 
-/// The pieces of an origin that has these frames, and those before are in force.
+/// The segments of an origin that has these frames, and those before are in force.
 fn record(before: &[Sequenced], frames: &[Sequenced]) -> Vec<Finished> {
     let mut writer = Writer::new(RecordMode::Replace);
     let mut configs = media::Configs::new();
@@ -79,20 +79,20 @@ fn record(before: &[Sequenced], frames: &[Sequenced]) -> Vec<Finished> {
     finished
 }
 
-fn contents(finished: &[Finished]) -> BTreeMap<Piece, Arc<Content>> {
+fn contents(finished: &[Finished]) -> BTreeMap<Segment, Arc<Content>> {
     let read = |finished: &Finished| {
         let file = BytesMut::from(&finished.data.concat()[..]);
-        let content = Content::read(&finished.piece, file).unwrap();
-        (finished.piece, Arc::new(content))
+        let content = Content::read(&finished.segment, file).unwrap();
+        (finished.segment, Arc::new(content))
     };
     finished.iter().map(read).collect()
 }
 
 #[test]
-fn origins_that_record_a_part_of_a_stream_make_the_same_pieces() {
+fn origins_that_record_a_part_of_a_stream_make_the_same_segments() {
     let frames = publish(7, 1_000, 50);
     let all = record(&[], &frames);
-    assert_eq!(all.len(), 7, "40 s in pieces of 6 s");
+    assert_eq!(all.len(), 7, "40 s in segments of 6 s");
     for begin in [1, 200, 700, 1_400] {
         let (before, behind) = frames.split_at(begin);
         let late = record(before, behind);
@@ -100,28 +100,31 @@ fn origins_that_record_a_part_of_a_stream_make_the_same_pieces() {
         assert_eq!(same, late.len() - 1, "from {begin} on");
         // The recording has no gap if one origin ends anywhere and the other begins a little earlier.
         let early = record(&[], &frames[..begin + 150]);
-        let pieces = early.iter().chain(&late).map(|finished| finished.piece);
-        let timeline = Timeline::new(pieces);
-        let first = all[0].piece.first;
-        let last = timeline.entries().last().unwrap().piece.next;
-        let counted = timeline.entries().iter().map(|it| it.piece.next - it.from);
+        let segments = early.iter().chain(&late).map(|finished| finished.segment);
+        let timeline = Timeline::new(segments);
+        let first = all[0].segment.first;
+        let last = timeline.entries().last().unwrap().segment.next;
+        let counted = timeline
+            .entries()
+            .iter()
+            .map(|it| it.segment.next - it.from);
         assert_eq!(counted.sum::<u64>(), last - first, "from {begin} on");
         assert_eq!(timeline.duration_ms(), 40_000, "from {begin} on");
     }
 }
 
 #[test]
-fn long_segments_are_pieces_of_their_own_and_streams_without_key_frames_are_cut_by_time() {
+fn long_segments_are_segments_of_their_own_and_streams_without_key_frames_are_cut_by_time() {
     assert_eq!(record(&[], &publish(7, 1_000, 250)).len(), 4);
     let lengths = record(&[], &publish(7, 2_000, 10_000));
-    let lengths: Vec<u64> = lengths.iter().map(|it| it.piece.duration_ms).collect();
+    let lengths: Vec<u64> = lengths.iter().map(|it| it.segment.duration_ms).collect();
     assert_eq!(lengths, [&[10_480; 7][..], &[6_640]].concat());
 }
 
 /// Plays until `until`, or to the end. Returns the times of pictures with their numbers, and when they were sent.
 struct Client {
     player: Player,
-    contents: BTreeMap<Piece, Arc<Content>>,
+    contents: BTreeMap<Segment, Arc<Content>>,
     now: Instant,
     began: Instant,
     /// Time, number and whether it is a key frame.
@@ -132,7 +135,7 @@ struct Client {
 
 impl Client {
     fn new(recorded: &[Finished], is_growing: bool, wanted: Wanted) -> Self {
-        let timeline = Timeline::new(recorded.iter().map(|finished| finished.piece));
+        let timeline = Timeline::new(recorded.iter().map(|finished| finished.segment));
         let now = Instant::now();
         Self {
             player: Player::new(Arc::new(timeline), is_growing, wanted),
@@ -161,9 +164,9 @@ impl Client {
                     Class::Audio | Class::Data => {}
                     Class::Clear | Class::Cut => panic!("{frame:?} is not for players"),
                 },
-                Next::Load(piece) => {
-                    let content = self.contents.get(&piece).cloned();
-                    self.player.handle_content(&piece, content);
+                Next::Load(segment) => {
+                    let content = self.contents.get(&segment).cloned();
+                    self.player.handle_content(&segment, content);
                 }
                 Next::Wait(until) => self.now = until,
                 end @ (Next::Unfold(_)
@@ -262,7 +265,7 @@ fn a_growing_recording_is_followed_though_its_beginning_is_removed() {
     let recorded = record(&[], &publish(7, 1_000, 50));
     let mut client = Client::new(&recorded, true, Wanted::default());
     let timeline = |range: std::ops::Range<usize>| {
-        Arc::new(Timeline::new(recorded[range].iter().map(|it| it.piece)))
+        Arc::new(Timeline::new(recorded[range].iter().map(|it| it.segment)))
     };
     client.player.handle_timeline(timeline(0..2), true);
     assert_eq!(client.play(1_000), Next::Grow);
@@ -276,7 +279,7 @@ fn a_growing_recording_is_followed_though_its_beginning_is_removed() {
     assert_eq!(times, (0..1_000).map(|it| it * 40).collect::<Vec<_>>());
 }
 
-/// What there is of the newest piece after each so many frames.
+/// What there is of the newest segment after each so many frames.
 fn newest(frames: &[Sequenced], every: usize) -> Vec<Finished> {
     let mut writer = Writer::new(RecordMode::Replace);
     let mut newest = Vec::new();
@@ -290,7 +293,7 @@ fn newest(frames: &[Sequenced], every: usize) -> Vec<Finished> {
 }
 
 #[test]
-fn the_newest_piece_is_played_while_it_grows() {
+fn the_newest_segment_is_played_while_it_grows() {
     let frames = publish(7, 600, 50);
     let recorded = record(&[], &frames);
     let so_far = newest(&frames, 40);
@@ -299,19 +302,19 @@ fn the_newest_piece_is_played_while_it_grows() {
     client.contents.extend(known);
     client.contents.extend(contents(&recorded));
     for newest in &so_far {
-        let finished = recorded.iter().map(|it| it.piece);
-        let finished = finished.filter(|it| it.next <= newest.piece.first);
-        let timeline = Timeline::new(finished.chain([newest.piece]));
+        let finished = recorded.iter().map(|it| it.segment);
+        let finished = finished.filter(|it| it.next <= newest.segment.first);
+        let timeline = Timeline::new(finished.chain([newest.segment]));
         client.player.handle_timeline(Arc::new(timeline), true);
         assert_eq!(client.play(1_000), Next::Grow);
         // An origin that does not say in time what is newest changes nothing.
-        let finished = recorded.iter().map(|it| it.piece);
-        let finished = finished.filter(|it| it.next <= newest.piece.first);
+        let finished = recorded.iter().map(|it| it.segment);
+        let finished = finished.filter(|it| it.next <= newest.segment.first);
         let timeline = Timeline::new(finished);
         client.player.handle_timeline(Arc::new(timeline), true);
         assert_eq!(client.play(1_000), Next::Grow);
     }
-    let all = Timeline::new(recorded.iter().map(|it| it.piece));
+    let all = Timeline::new(recorded.iter().map(|it| it.segment));
     client.player.handle_timeline(Arc::new(all), false);
     assert_eq!(client.play(1_000), Next::Complete);
     let times: Vec<u64> = client.pictures.iter().map(|picture| picture.0).collect();
@@ -319,7 +322,7 @@ fn the_newest_piece_is_played_while_it_grows() {
 }
 
 #[test]
-fn nothing_is_left_out_or_repeated_while_the_newest_piece_grows() {
+fn nothing_is_left_out_or_repeated_while_the_newest_segment_grows() {
     let frames = publish(7, 600, 50);
     let recorded = record(&[], &frames);
     let so_far = newest(&frames, 20);
@@ -330,11 +333,11 @@ fn nothing_is_left_out_or_repeated_while_the_newest_piece_grows() {
             // Only the newest state can be read, and what is complete.
             let finished = recorded
                 .iter()
-                .filter(|it| it.piece.next <= newest.piece.first);
+                .filter(|it| it.segment.next <= newest.segment.first);
             client.contents = contents(&finished.cloned().collect::<Vec<_>>());
-            let timeline = Timeline::new(client.contents.keys().copied().chain([newest.piece]));
+            let timeline = Timeline::new(client.contents.keys().copied().chain([newest.segment]));
             // It may have grown on the way.
-            if newest.piece.first % 3 > 0 {
+            if newest.segment.first % 3 > 0 {
                 client
                     .contents
                     .extend(contents(std::slice::from_ref(newest)));
@@ -359,7 +362,7 @@ fn a_client_that_was_given_the_live_stream_goes_on_in_its_recording() {
     client.contents = contents(&recorded);
     assert_eq!(client.play(1_000), Next::Grow);
     let (last, place) = client.player.reached().unwrap();
-    assert_eq!(last.seq + 1, recorded[1].piece.next);
+    assert_eq!(last.seq + 1, recorded[1].segment.next);
     for seen in [1, 7, 400, 450] {
         // Live pictures, and sound between them.
         let next = Position {
@@ -374,8 +377,9 @@ fn a_client_that_was_given_the_live_stream_goes_on_in_its_recording() {
         client.pictures.clear();
         client.player.resume_at(next, place + seen * 20);
         assert_eq!(client.play(1_000), Next::Renew);
-        // The oldest piece was removed, and the frame is not written yet.
-        let of = |pieces: &[Finished]| Arc::new(Timeline::new(pieces.iter().map(|it| it.piece)));
+        // The oldest segment was removed, and the frame is not written yet.
+        let of =
+            |segments: &[Finished]| Arc::new(Timeline::new(segments.iter().map(|it| it.segment)));
         client.player.handle_timeline(of(&recorded[..2]), true);
         assert_eq!(client.play(1_000), Next::Grow);
         assert_eq!(client.player.reached(), None, "it has newer frames");
@@ -421,18 +425,18 @@ fn a_client_that_wants_no_pictures_gets_them_again_from_a_key_frame_on() {
 
 /// The whole file, as a client gets it.
 fn export(format: Format, recorded: &[Finished]) -> Vec<u8> {
-    let timeline = Timeline::new(recorded.iter().map(|finished| finished.piece));
+    let timeline = Timeline::new(recorded.iter().map(|finished| finished.segment));
     let contents = contents(recorded);
     let mut exporter = Exporter::new(format);
     for entry in timeline.entries() {
-        exporter.push(entry, &contents[&entry.piece]);
+        exporter.push(entry, &contents[&entry.segment]);
     }
     let file = exporter.finish().files.remove(0);
     let mut bytes = file.head.to_vec();
     for reel in &file.reels {
         assert_eq!(bytes.len() as u64, file.head.len() as u64 + reel.at);
         let body = file
-            .body(reel, &contents[&reel.entry.piece])
+            .body(reel, &contents[&reel.entry.segment])
             .unwrap()
             .parts
             .concat();

@@ -112,7 +112,7 @@ mod tests {
                 // It may have been lost just after it took frames, or when that is noticed otherwise.
                 let lost = time.saturating_sub(REPLAY_TIME_MS).max(taken);
                 let unwritten = lost.saturating_sub(PIECE_WRITTEN_MS);
-                let mut begun = finished.iter().map(|it| it.piece.time.0);
+                let mut begun = finished.iter().map(|it| it.segment.time.0);
                 let oldest = begun.rfind(|begun| *begun <= unwritten).unwrap();
                 assert!(reach >= time - oldest, "{reach} at {time}, from {oldest}");
                 if time > 20_000 {

@@ -3,7 +3,7 @@
 use model::RecordMode;
 
 use super::{Expected, SLACK_MS, Span, Sums};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// The sums of some segments of a recording: one for each publish.
 #[derive(Clone, Debug, Default)]
@@ -11,7 +11,7 @@ pub struct Tally {
     /// Segments that begin after this wall time are newer than the row, and would make up for missing ones.
     until_ms: u64,
     spans: Vec<Span>,
-    last: Option<Piece>,
+    last: Option<Segment>,
 }
 
 impl Expected {
@@ -29,26 +29,26 @@ impl Expected {
 
 impl Tally {
     /// Adds a segment. Segments come in the order of their names.
-    pub fn add(&mut self, piece: &Piece) {
-        if piece.wall_ms > self.until_ms {
+    pub fn add(&mut self, segment: &Segment) {
+        if segment.wall_ms > self.until_ms {
             return;
         }
         let mut span = Span {
-            epoch: piece.epoch,
-            began_ms: piece.wall_ms,
-            ended_ms: piece.wall_ms.saturating_add(piece.duration_ms),
-            duration_ms: piece.duration_ms,
-            bytes: piece.bytes,
+            epoch: segment.epoch,
+            began_ms: segment.wall_ms,
+            ended_ms: segment.wall_ms.saturating_add(segment.duration_ms),
+            duration_ms: segment.duration_ms,
+            bytes: segment.bytes,
         };
         // Two origins may have stored the same frames, one of them only in part.
-        let is_repeated = |it: &Piece| (it.epoch, it.first) == (piece.epoch, piece.first);
-        if let Some(last) = self.last.replace(*piece).filter(is_repeated) {
+        let is_repeated = |it: &Segment| (it.epoch, it.first) == (segment.epoch, segment.first);
+        if let Some(last) = self.last.replace(*segment).filter(is_repeated) {
             span.duration_ms = span.duration_ms.saturating_sub(last.duration_ms);
             span.bytes = span.bytes.saturating_sub(last.bytes);
         }
-        let before = self.spans.last().filter(|it| it.epoch != piece.epoch);
-        if let Some(before) = before.filter(|_| piece.mode == RecordMode::AppendWithGap) {
-            let pause_ms = piece.wall_ms.saturating_sub(before.ended_ms);
+        let before = self.spans.last().filter(|it| it.epoch != segment.epoch);
+        if let Some(before) = before.filter(|_| segment.mode == RecordMode::AppendWithGap) {
+            let pause_ms = segment.wall_ms.saturating_sub(before.ended_ms);
             span.duration_ms = span.duration_ms.saturating_add(pause_ms);
         }
         // Two Raft logs may have granted the same epoch at different times.

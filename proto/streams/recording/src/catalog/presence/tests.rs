@@ -10,8 +10,8 @@ const START_MS: u64 = 1_766_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
 
 /// Publishes of 100 segments of 6 s, one in three hours. `mode` is the last letter of their names.
-fn publishes(count: u64, mode: char) -> Vec<Piece> {
-    let piece = |number: u64| {
+fn publishes(count: u64, mode: char) -> Vec<Segment> {
+    let segment = |number: u64| {
         let (epoch, nth) = (number / 100 + 1, number % 100);
         let (wall_ms, next) = (START_MS + epoch * 3 * HOUR_MS + nth * 6_000, nth + 1);
         let name = format!(
@@ -20,30 +20,30 @@ fn publishes(count: u64, mode: char) -> Vec<Piece> {
         );
         name.parse().unwrap()
     };
-    (0..count * 100).map(piece).collect()
+    (0..count * 100).map(segment).collect()
 }
 
-fn recorded(pieces: &[Piece]) -> Expected {
+fn recorded(segments: &[Segment]) -> Expected {
     let mut expected = Expected::default();
     let catalog = &mut expected.catalog;
     (catalog.since, catalog.bound, catalog.start) = (Epoch(0), Epoch(0), LogStart::default());
-    for piece in pieces {
-        catalog.note_stored(piece);
+    for segment in segments {
+        catalog.note_stored(segment);
     }
     expected
 }
 
 /// The repair finds these segments in the stores. Returns the seconds that are missing then. A backup must find the same.
-fn find(expected: &mut Expected, pieces: &[Piece]) -> u64 {
+fn find(expected: &mut Expected, segments: &[Segment]) -> u64 {
     let mut tally = expected.tally();
-    for piece in pieces {
-        tally.add(piece);
+    for segment in segments {
+        tally.add(segment);
     }
     let by_backup = Expected::decode(&expected.encode())
         .unwrap()
         .missing_in(&tally);
     let mut catalog = expected.catalog.clone();
-    catalog.adopt(pieces.iter().copied(), true);
+    catalog.adopt(segments.iter().copied(), true);
     expected.losses = expected.compare(&catalog.recording);
     expected.catalog = catalog;
     assert_eq!(expected.missing().is_some(), by_backup.is_some());
@@ -69,8 +69,8 @@ fn new_publishes_do_not_hide_a_loss_and_a_deletion_ends_it() {
     let all = publishes(40, 'a');
     let mut expected = recorded(&all[..200]);
     assert_eq!(find(&mut expected, &all[100..200]), 600);
-    for piece in &all[200..] {
-        expected.catalog.note_stored(piece);
+    for segment in &all[200..] {
+        expected.catalog.note_stored(segment);
     }
     assert_eq!(find(&mut expected, &all[100..]), 600);
     expected
@@ -105,12 +105,12 @@ fn a_deleted_broadcast_is_no_loss() {
 fn a_lifecycle_rule_explains_only_an_old_beginning() {
     let all = publishes(3, 'a');
     let lifecycle_ms = all[250].wall_ms;
-    let missing = |pieces: &[Piece]| {
+    let missing = |segments: &[Segment]| {
         let mut expected = Expected {
             lifecycle_ms,
             ..recorded(&all)
         };
-        find(&mut expected, pieces)
+        find(&mut expected, segments)
     };
     assert_eq!(missing(&all[150..]), 0);
     assert_eq!(missing(&[&all[..100], &all[200..]].concat()), 600);

@@ -10,7 +10,7 @@ const HOUR: Duration = Duration::from_secs(3_600);
 /// 150 minutes. `a` uses the trash. A failed step has `!` after it, or `!!` if the round fails for that reason.
 fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
     let held = |hours: u64| Held {
-        piece: format!("{}-7-{hours}-9-0-0-0-100a.flv", NOW_MS - hours * 3_600_000)
+        segment: format!("{}-7-{hours}-9-0-0-0-100a.flv", NOW_MS - hours * 3_600_000)
             .parse()
             .unwrap(),
         condition: Condition::Verified,
@@ -25,9 +25,9 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
             Step::ReadSizes(_) => "ReadSizes".to_owned(),
             Step::Announce(before_ms) => format!("Announce {}", *before_ms > 0),
             Step::Survey(key) => format!("Survey {}", key.name),
-            Step::Redate(key, pieces) => format!("Redate {} {}", key.name, pieces.len()),
-            Step::Remove(key, pieces) => format!("Remove {} {}", key.name, pieces.len()),
-            Step::Discard(key, pieces) => format!("Discard {} {}", key.name, pieces.len()),
+            Step::Redate(key, segments) => format!("Redate {} {}", key.name, segments.len()),
+            Step::Remove(key, segments) => format!("Remove {} {}", key.name, segments.len()),
+            Step::Discard(key, segments) => format!("Discard {} {}", key.name, segments.len()),
             Step::EmptyTrash { room, .. } => format!("EmptyTrash {room:?}"),
         };
         if let Some(fault) = fails(&line) {
@@ -55,9 +55,9 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
             Step::Survey(key) => {
                 Answer::Survey(folder.iter().find(|it| it.0 == key).unwrap().1.clone())
             }
-            Step::Remove(key, pieces) | Step::Discard(key, pieces) => {
+            Step::Remove(key, segments) | Step::Discard(key, segments) => {
                 let own = &mut folder.iter_mut().find(|it| it.0 == key).unwrap().1;
-                own.retain(|it| !pieces.contains(&it.piece));
+                own.retain(|it| !segments.contains(&it.segment));
                 Answer::Done
             }
             Step::Barrier | Step::Announce(_) | Step::Redate(..) | Step::EmptyTrash { .. } => {

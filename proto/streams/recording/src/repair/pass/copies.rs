@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::{Event, Pass, Place, Step};
 use crate::manifest::{Condition, Held};
-use crate::piece::Piece;
 use crate::repair::agenda::OnFailure;
 use crate::repair::{Digest, Policy, Shortage};
 use crate::retention;
+use crate::segment_name::Segment;
 
 #[derive(Debug, Default)]
 pub(super) struct Copies {
@@ -17,8 +17,8 @@ pub(super) struct Copies {
     /// The origins that are about to be removed.
     pub(super) leaving: Vec<u64>,
     /// Bad copies of segments that the object store has.
-    uploaded: Vec<Piece>,
-    forgotten: Vec<Piece>,
+    uploaded: Vec<Segment>,
+    forgotten: Vec<Segment>,
     has_lost: bool,
     /// The first of each is being worked on. Its `stores` are the origins that are yet to be tried.
     fetches: VecDeque<Shortage>,
@@ -53,9 +53,9 @@ impl Pass {
         // A bad copy is no loss if the object store has the segment, or may have it.
         let (mut own, listing) = (std::mem::take(&mut self.listing.own), &self.listing);
         let is_moot = |it: &mut Held| {
-            !it.is_offered() && (listing.uploaded.is_none() || listing.is_uploaded(&it.piece))
+            !it.is_offered() && (listing.uploaded.is_none() || listing.is_uploaded(&it.segment))
         };
-        let moot = own.extract_if(.., is_moot).map(|it| it.piece);
+        let moot = own.extract_if(.., is_moot).map(|it| it.segment);
         self.copies.uploaded = moot.filter(|it| listing.is_uploaded(it)).collect();
         self.listing.own = own;
 
@@ -69,7 +69,10 @@ impl Pass {
         let copies = &mut self.copies;
         (copies.wanted, copies.has_lost) = (plan.missing(), !plan.lost.is_empty());
         let vanished = (plan.lost.iter()).filter(|it| it.condition == Condition::Vanished);
-        copies.forgotten = vanished.map(|it| it.piece).chain(plan.forgotten).collect();
+        copies.forgotten = vanished
+            .map(|it| it.segment)
+            .chain(plan.forgotten)
+            .collect();
         copies.fetches = plan.fetches.into();
         if copies.may_send && !members.awaits_return() {
             copies.shortages = plan.shortages.into();
@@ -79,16 +82,18 @@ impl Pass {
 
     /// The sweep reports a folder that cannot be changed.
     fn discard_uploaded(&mut self) -> Option<Step> {
-        let pieces = Some(std::mem::take(&mut self.copies.uploaded)).filter(|it| !it.is_empty())?;
+        let segments =
+            Some(std::mem::take(&mut self.copies.uploaded)).filter(|it| !it.is_empty())?;
         self.agenda
-            .attempt(Step::Discard(Place::Folder, pieces), OnFailure::Ignore)
+            .attempt(Step::Discard(Place::Folder, segments), OnFailure::Ignore)
     }
 
     fn forget_vanished(&mut self) -> Option<Step> {
-        let pieces =
+        let segments =
             Some(std::mem::take(&mut self.copies.forgotten)).filter(|it| !it.is_empty())?;
         self.then(&[Self::note_forgotten]);
-        self.agenda.attempt(Step::Forget(pieces), OnFailure::Ignore)
+        self.agenda
+            .attempt(Step::Forget(segments), OnFailure::Ignore)
     }
 
     /// Segments that a lost one has covered may be played now, and need copies.
@@ -133,7 +138,7 @@ impl Pass {
         if shortage.stores.is_empty() {
             return self.then(&[Self::next_shortage]);
         }
-        let step = Step::ReadFile(shortage.held.piece);
+        let step = Step::ReadFile(shortage.held.segment);
         self.then(&[Self::note_read, Self::send, Self::next_shortage]);
         self.agenda.attempt(step, OnFailure::Ignore)
     }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use super::{Event, LeftAlone, Pass, Place, Setup, Step, Work};
 use crate::manifest::{Condition, Held};
 use crate::outline::{Day, Folds};
-use crate::piece::Piece;
+use crate::segment_name::Segment;
 
 /// What the stores list for a pass.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -51,19 +51,19 @@ impl Extent {
 
 /// The survey of a folder for [`Extent::Outline`]. `damaged` has a file of each day with damaged ones.
 #[must_use]
-pub fn outlined(mut pieces: Vec<Piece>, damaged: &[Piece]) -> Vec<Held> {
-    pieces.extend(damaged);
-    pieces.sort_unstable();
-    pieces.dedup();
-    let held = |piece| Held {
-        piece,
-        condition: match damaged.contains(&piece) {
+pub fn outlined(mut segments: Vec<Segment>, damaged: &[Segment]) -> Vec<Held> {
+    segments.extend(damaged);
+    segments.sort_unstable();
+    segments.dedup();
+    let held = |segment| Held {
+        segment,
+        condition: match damaged.contains(&segment) {
             true => Condition::Damaged,
             false => Condition::Verified,
         },
         stored_ms: 0,
     };
-    pieces.into_iter().map(held).collect()
+    segments.into_iter().map(held).collect()
 }
 
 impl Tally {
@@ -164,10 +164,11 @@ impl Pass {
 
     /// The name of a fold does not tell how many bytes it shares with what another store has.
     fn list_overlaps(&mut self) -> Option<Step> {
-        let mut all = Vec::from_iter(self.listing.pieces());
+        let mut all = Vec::from_iter(self.listing.segments());
         all.sort_unstable_by_key(|it| (it.epoch, it.first, *it));
         all.dedup();
-        let overlaps = |[one, next]: &[Piece; 2]| one.epoch == next.epoch && next.first < one.next;
+        let overlaps =
+            |[one, next]: &[Segment; 2]| one.epoch == next.epoch && next.first < one.next;
         let folded: u64 = self.listing.folds.values().sum();
         if !(1..=EXACT_MAX).contains(&folded) || !all.array_windows().any(overlaps) {
             return None;
@@ -192,15 +193,15 @@ impl Pass {
     #[must_use]
     pub fn due_days(&self) -> BTreeSet<Day> {
         let listing = &self.listing;
-        let own = Vec::from_iter(listing.own.iter().map(|it| it.piece));
+        let own = Vec::from_iter(listing.own.iter().map(|it| it.segment));
         let played = self.row.catalog.played(&own);
         let others = listing.folders.iter().flatten();
         // Only equal names prove a copy, so a day on which the stores begin or end a run differently gets a pass.
         let names = Vec::from_iter(others.clone().map(|it| BTreeSet::from_iter(&it.offered)));
         let wanted = listing.members.copies.min(1 + listing.folders.len());
-        let is_due = |piece: &&Piece| {
-            let copies = 1 + names.iter().filter(|it| it.contains(piece)).count();
-            played.binary_search(piece).is_err() || copies < wanted
+        let is_due = |segment: &&Segment| {
+            let copies = 1 + names.iter().filter(|it| it.contains(segment)).count();
+            played.binary_search(segment).is_err() || copies < wanted
         };
         let damaged = others.flat_map(|it| &it.damaged);
         own.iter()

@@ -3,9 +3,9 @@
 use super::{Pass, Place, Step};
 use crate::manifest::{Condition, Held};
 use crate::outline::{Folds, Outline};
-use crate::piece::Piece;
 use crate::repair::agenda::OnFailure;
 use crate::repair::{Members, Store, Survey};
+use crate::segment_name::Segment;
 
 /// What an origin does before it answers with its [`Inventory`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,9 +25,9 @@ pub enum Before {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Inventory {
     /// See [`Held::is_offered`].
-    pub offered: Vec<Piece>,
+    pub offered: Vec<Segment>,
     /// Files that are there, and are no copies.
-    pub damaged: Vec<Piece>,
+    pub damaged: Vec<Segment>,
 }
 
 /// What all stores have of a recording.
@@ -40,7 +40,7 @@ pub struct Listing {
     /// The folder of this origin, in order.
     pub own: Vec<Held>,
     /// The object store, in order; `None` if it does not answer.
-    pub uploaded: Option<Vec<Piece>>,
+    pub uploaded: Option<Vec<Segment>>,
     /// The folds in the outlines of the folders.
     pub folds: Folds,
 }
@@ -50,7 +50,7 @@ impl Inventory {
     #[must_use]
     pub fn of(own: &[Held]) -> Self {
         let with =
-            |is_it: fn(&&Held) -> bool| own.iter().filter(is_it).map(|it| it.piece).collect();
+            |is_it: fn(&&Held) -> bool| own.iter().filter(is_it).map(|it| it.segment).collect();
         Self {
             offered: with(|it| it.is_offered()),
             damaged: with(|it| it.condition == Condition::Damaged),
@@ -60,19 +60,19 @@ impl Inventory {
 
 impl Listing {
     /// All files and objects, also damaged ones.
-    pub fn pieces(&self) -> impl Iterator<Item = Piece> {
+    pub fn segments(&self) -> impl Iterator<Item = Segment> {
         let folders = self.folders.iter().flatten();
         let others = folders.flat_map(|it| [&it.offered, &it.damaged]);
         let own = (self.own.iter()).filter(|it| it.condition != Condition::Vanished);
         let listed = others.chain(&self.uploaded).flatten().copied();
-        listed.chain(own.map(|it| it.piece))
+        listed.chain(own.map(|it| it.segment))
     }
 
     /// The same with the counts of the folds.
     #[must_use]
     pub fn outline(&self) -> Outline {
         Outline {
-            pieces: self.pieces().collect(),
+            segments: self.segments().collect(),
             folds: self.folds.clone(),
         }
     }
@@ -90,20 +90,23 @@ impl Listing {
         (self.members.others, self.folders) = (others, folders);
     }
 
-    pub(super) fn is_uploaded(&self, piece: &Piece) -> bool {
-        (self.uploaded.as_ref()).is_some_and(|it| it.binary_search(piece).is_ok())
+    pub(super) fn is_uploaded(&self, segment: &Segment) -> bool {
+        (self.uploaded.as_ref()).is_some_and(|it| it.binary_search(segment).is_ok())
     }
 
-    pub(super) fn uploads(&self) -> impl Iterator<Item = Piece> {
+    pub(super) fn uploads(&self) -> impl Iterator<Item = Segment> {
         self.uploaded.iter().flatten().copied()
     }
 
     /// Where this origin can read a segment. `None` if only other origins have it.
-    pub(super) fn place_of(&self, piece: &Piece) -> Option<Place> {
-        if self.is_uploaded(piece) {
+    pub(super) fn place_of(&self, segment: &Segment) -> Option<Place> {
+        if self.is_uploaded(segment) {
             return Some(Place::Bucket);
         }
-        let held = self.own[self.own.binary_search_by_key(piece, |it| it.piece).ok()?];
+        let held = self.own[self
+            .own
+            .binary_search_by_key(segment, |it| it.segment)
+            .ok()?];
         (held.condition != Condition::Vanished).then_some(Place::Folder)
     }
 
@@ -159,7 +162,7 @@ impl Pass {
         let others = members.others.iter().zip(folders);
         let others = others.map(|(member, inventory)| Store {
             name: &member.name,
-            pieces: inventory.as_ref().map(|it| it.offered.as_slice()),
+            segments: inventory.as_ref().map(|it| it.offered.as_slice()),
             evicted_before_ms: member.evicted_before_ms(),
             is_unwritable: member.health.is_some_and(|it| it.is_unwritable),
         });

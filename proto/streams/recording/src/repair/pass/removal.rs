@@ -4,9 +4,9 @@ use std::collections::VecDeque;
 
 use super::{Event, Pass, Place, Step, Task};
 use crate::catalog::{Evidence, Verdicts};
-use crate::piece::Piece;
 use crate::repair::Digest;
 use crate::repair::agenda::OnFailure;
+use crate::segment_name::Segment;
 
 /// A file is removed only on proof: the evidence is read first, and the row after a read barrier.
 ///
@@ -43,8 +43,8 @@ pub(super) struct Removal {
     /// The revision that the row had before the object store was listed.
     revision: u64,
     pub(super) neighbours: Vec<u64>,
-    pub(super) evidence: Vec<(Piece, Evidence)>,
-    removed: Vec<Piece>,
+    pub(super) evidence: Vec<(Segment, Evidence)>,
+    removed: Vec<Segment>,
     /// How many of those were still there.
     pub(super) count: u64,
     left: LeftAlone,
@@ -54,7 +54,7 @@ pub(super) struct Removal {
 /// Segments of another server in one store, which wait for their adoption.
 #[derive(Debug)]
 struct Strays {
-    pieces: Vec<Piece>,
+    segments: Vec<Segment>,
     /// The revision of the row that has judged them.
     revision: u64,
 }
@@ -152,7 +152,7 @@ impl Pass {
     fn release_claims(&mut self) -> Option<Step> {
         let removed = std::mem::take(&mut self.removal.removed);
         let mut remaining = std::mem::take(&mut self.listed);
-        remaining.retain(|piece| removed.binary_search(piece).is_err());
+        remaining.retain(|segment| removed.binary_search(segment).is_err());
         Some(Step::ReleaseClaims { removed, remaining })
     }
 
@@ -172,7 +172,7 @@ impl Pass {
         Some(Step::List(self.removal.place))
     }
 
-    fn garbage(&self) -> Vec<Piece> {
+    fn garbage(&self) -> Vec<Segment> {
         self.row.catalog.garbage(self.listed.iter().copied())
     }
 
@@ -195,7 +195,7 @@ impl Pass {
         if !strays.is_empty() {
             removal.left.hash = 0;
             removal.strays.push_back(Strays {
-                pieces: strays,
+                segments: strays,
                 revision: catalog.recording.revision(),
             });
         }
@@ -248,14 +248,14 @@ impl Pass {
         self.change_row(|catalog, pass| {
             let strays = pass.removal.strays.front();
             if let Some(strays) = strays.filter(|it| it.revision == catalog.recording.revision()) {
-                catalog.revive(strays.pieces.iter().copied());
+                catalog.revive(strays.segments.iter().copied());
             }
         })
     }
 
     fn report_adopted(&mut self) -> Option<Step> {
         let (strays, catalog) = (self.removal.strays.front()?, &self.row.catalog);
-        if let count @ 1.. = catalog.kept(strays.pieces.iter().copied()).len() {
+        if let count @ 1.. = catalog.kept(strays.segments.iter().copied()).len() {
             self.events.push_back(Event::Adopted(count));
         }
         match catalog.recording.revision() == strays.revision {

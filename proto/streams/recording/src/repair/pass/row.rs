@@ -8,8 +8,8 @@ use model::LogIndex;
 use super::{Event, Listing, Pass, Step};
 use crate::catalog::{Catalog, Owner};
 use crate::manifest::Condition;
-use crate::piece::Piece;
 use crate::repair::agenda::OnFailure;
+use crate::segment_name::Segment;
 
 /// The row of a recording in the state of one origin.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -26,15 +26,15 @@ pub(super) struct Update {
     version: LogIndex,
     revision: u64,
     /// See [`Catalog::replacing`]. The last one is settled next.
-    replacing: Vec<Piece>,
+    replacing: Vec<Segment>,
     /// The owner of that segment.
     pub(super) owner: Option<Owner>,
 }
 
 /// `is_all`: the listing has every segment of the recording, so what it lacks is gone.
 fn add_listed(catalog: &mut Catalog, listing: &Listing, is_all: bool) {
-    catalog.adopt(listing.pieces(), is_all);
-    if catalog.replacing(listing.pieces()).is_empty() {
+    catalog.adopt(listing.segments(), is_all);
+    if catalog.replacing(listing.segments()).is_empty() {
         catalog.renumber(listing.outline(), is_all);
     }
 }
@@ -48,8 +48,8 @@ impl Pass {
         add_listed(&mut catalog, listing, self.has_listed_all());
         if catalog == self.row.catalog
             && !listing.has_unclaimed()
-            && catalog.garbage(listing.pieces()).is_empty()
-            && catalog.replacing(listing.pieces()).is_empty()
+            && catalog.garbage(listing.segments()).is_empty()
+            && catalog.replacing(listing.segments()).is_empty()
         {
             return None;
         }
@@ -73,7 +73,7 @@ impl Pass {
     }
 
     fn find_replacing(&mut self) -> Option<Step> {
-        self.update.replacing = self.row.catalog.replacing(self.listing.pieces());
+        self.update.replacing = self.row.catalog.replacing(self.listing.segments());
         self.then(&[Self::read_owner])
     }
 
@@ -90,7 +90,7 @@ impl Pass {
     fn settle(&mut self) -> Option<Step> {
         let (first, owner) = (*self.update.replacing.last()?, self.update.owner?);
         self.change_row(|catalog, pass| {
-            catalog.settle(&first, owner, pass.listing.pieces());
+            catalog.settle(&first, owner, pass.listing.segments());
             add_listed(catalog, &pass.listing, false);
         })
     }
@@ -134,10 +134,10 @@ impl Pass {
             return None;
         }
         let own = &self.listing.own;
-        let kept = self.row.catalog.kept(own.iter().map(|it| it.piece));
+        let kept = self.row.catalog.kept(own.iter().map(|it| it.segment));
         let unclaimed = own.iter().filter(|it| it.condition == Condition::Unclaimed);
-        let mut due: Vec<Piece> = unclaimed.map(|it| it.piece).collect();
-        due.retain(|piece| kept.binary_search(piece).is_ok());
+        let mut due: Vec<Segment> = unclaimed.map(|it| it.segment).collect();
+        due.retain(|segment| kept.binary_search(segment).is_ok());
         (!due.is_empty()).then_some(Step::ClaimFiles(due))
     }
 

@@ -8,8 +8,8 @@ use model::LogIndex;
 use super::{Before, Inventory, LeftAlone, Row};
 use crate::catalog::{Evidence, Owner, Recording};
 use crate::manifest::Held;
-use crate::piece::Piece;
 use crate::repair::Members;
+use crate::segment_name::Segment;
 
 /// A store that this origin can change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -46,19 +46,19 @@ pub enum Step {
     /// List the segments of a store: [`Answer::Listed`]. The list of the object store is in order.
     List(Place),
     /// Read the seal of a segment, without regard to neighbours: [`Answer::Owner`].
-    ReadOwner(Place, Piece),
+    ReadOwner(Place, Segment),
     /// Claim files in the folder, and then survey it: [`Answer::Survey`].
-    ClaimFiles(Vec<Piece>),
+    ClaimFiles(Vec<Segment>),
     /// Claim objects in the object store.
-    ClaimObjects(Vec<Piece>),
+    ClaimObjects(Vec<Segment>),
     /// Write an index of these objects if the recording is long.
-    Index(Vec<Piece>),
+    Index(Vec<Segment>),
     /// Take files that have vanished out of the manifest.
-    Forget(Vec<Piece>),
+    Forget(Vec<Segment>),
     /// Read a segment from the member with this number, verify it, and store it in the folder.
     Fetch(Held, u64),
     /// Read and verify a file in the folder: [`Answer::File`].
-    ReadFile(Piece),
+    ReadFile(Segment),
     /// Have the member with this number store a file.
     Send(Held, u64, Bytes),
     /// Wait until no other pass of this origin removes the stream's objects, and keep the others out until
@@ -69,18 +69,18 @@ pub enum Step {
     /// Read which other Raft logs use the object store: [`Answer::Neighbours`].
     ReadNeighbours,
     /// Read the seals and the claims of segments: [`Answer::Evidence`].
-    ReadEvidence(Place, Vec<Piece>),
+    ReadEvidence(Place, Vec<Segment>),
     /// Move segments to the trash: [`Answer::Removed`].
-    Discard(Place, Vec<Piece>),
+    Discard(Place, Vec<Segment>),
     /// Remove those claims of the last [`Self::ReadEvidence`] that name a removed object and no remaining one.
     ReleaseClaims {
         /// In order.
-        removed: Vec<Piece>,
+        removed: Vec<Segment>,
         /// In order.
-        remaining: Vec<Piece>,
+        remaining: Vec<Segment>,
     },
     /// Read a file from the disk itself, and note in the manifest whether it is whole: [`Answer::Verified`].
-    Verify(Piece),
+    Verify(Segment),
     /// Leave the disk to others for this long.
     Pause(Duration),
 }
@@ -106,13 +106,13 @@ pub enum Answer {
     /// The segments that the folder has or should have, in order.
     Survey(Vec<Held>),
     /// The segments of a store.
-    Listed(Vec<Piece>),
+    Listed(Vec<Segment>),
     /// The Raft log that a seal names.
     Owner(Owner),
     /// The names of the other Raft logs.
     Neighbours(Vec<u64>),
     /// What is known about each segment.
-    Evidence(Vec<(Piece, Evidence)>),
+    Evidence(Vec<(Segment, Evidence)>),
     /// How many of the segments were still there.
     Removed(u64),
     /// `None` if the file is damaged.

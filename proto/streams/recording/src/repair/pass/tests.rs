@@ -21,36 +21,36 @@ struct Cluster {
     /// The row that the next read barrier brings.
     committed: Option<Row>,
     own: Vec<Held>,
-    others: [Option<Vec<Piece>>; 2],
-    uploaded: Vec<Piece>,
+    others: [Option<Vec<Segment>>; 2],
+    uploaded: Vec<Segment>,
     owner: Owner,
 }
 
 /// The segment with this number in the publish of the epoch 7.
-fn piece(number: u64) -> Piece {
+fn segment(number: u64) -> Segment {
     let (wall_ms, next) = (START_MS + 1_000 * number, number + 1);
     let name = format!("{wall_ms}-7-{number}-{next}-{number}-1-0-100a.flv");
     name.parse().unwrap()
 }
 
-fn numbers(pieces: &[Piece]) -> Vec<u64> {
-    pieces.iter().map(|it| it.first).collect()
+fn numbers(segments: &[Segment]) -> Vec<u64> {
+    segments.iter().map(|it| it.first).collect()
 }
 
 impl Cluster {
     /// The row lists the segments of this origin, and both other origins have them, too.
     fn new(own: &[Condition]) -> Self {
-        let pieces: Vec<Piece> = (0..own.len() as u64).map(piece).collect();
+        let segments: Vec<Segment> = (0..own.len() as u64).map(segment).collect();
         let mut catalog = Catalog {
             since: Epoch(2),
             bound: Epoch(9),
             start: LogStart::default(),
             ..Catalog::default()
         };
-        catalog.adopt(pieces.clone(), true);
-        catalog.renumber(pieces.clone(), true);
-        let held = pieces.iter().zip(own).map(|(piece, condition)| Held {
-            piece: *piece,
+        catalog.adopt(segments.clone(), true);
+        catalog.renumber(segments.clone(), true);
+        let held = segments.iter().zip(own).map(|(segment, condition)| Held {
+            segment: *segment,
             condition: *condition,
             stored_ms: 0,
         });
@@ -68,7 +68,7 @@ impl Cluster {
             },
             committed: None,
             own: held.collect(),
-            others: [Some(pieces.clone()), Some(pieces)],
+            others: [Some(segments.clone()), Some(segments)],
             uploaded: Vec::new(),
             owner: Owner::This,
         }
@@ -81,7 +81,7 @@ impl Cluster {
 
     /// All segments have moved to an object store.
     fn with_bucket(mut self) -> Self {
-        self.uploaded = self.own.drain(..).map(|it| it.piece).collect();
+        self.uploaded = self.own.drain(..).map(|it| it.segment).collect();
         (self.setup.has_bucket, self.others) = (true, [Some(vec![]), Some(vec![])]);
         self
     }
@@ -165,35 +165,40 @@ impl Cluster {
                 return Answer::Folders { others, own };
             }
             Step::Survey => return Answer::Survey(self.own.clone()),
-            Step::ClaimFiles(pieces) => {
-                let claimed = self.own.iter_mut().filter(|it| pieces.contains(&it.piece));
+            Step::ClaimFiles(segments) => {
+                let claimed = self
+                    .own
+                    .iter_mut()
+                    .filter(|it| segments.contains(&it.segment));
                 claimed.for_each(|it| it.condition = Unverified);
                 return Answer::Survey(self.own.clone());
             }
             Step::List(Place::Folder) => {
                 let present = self.own.iter().filter(|it| it.condition != Vanished);
-                return Answer::Listed(present.map(|it| it.piece).collect());
+                return Answer::Listed(present.map(|it| it.segment).collect());
             }
             Step::List(Place::Bucket) => return Answer::Listed(self.uploaded.clone()),
             Step::ReadOwner(..) => return Answer::Owner(self.owner),
             Step::ReadNeighbours => return Answer::Neighbours(Vec::new()),
-            Step::ReadEvidence(_, pieces) => {
+            Step::ReadEvidence(_, segments) => {
                 let is_claimed = |it: &Held| it.condition != Unclaimed;
-                let evidence = |piece| Evidence {
+                let evidence = |segment| Evidence {
                     owner: self.owner,
                     is_claimed: self
                         .own
                         .iter()
-                        .any(|it| it.piece == piece && is_claimed(it)),
+                        .any(|it| it.segment == segment && is_claimed(it)),
                     claims_since_ms: 0,
                     may_be_shared: false,
                 };
-                return Answer::Evidence(pieces.into_iter().map(|it| (it, evidence(it))).collect());
+                return Answer::Evidence(
+                    segments.into_iter().map(|it| (it, evidence(it))).collect(),
+                );
             }
-            Step::Discard(_, pieces) => return Answer::Removed(pieces.len() as u64),
+            Step::Discard(_, segments) => return Answer::Removed(segments.len() as u64),
             Step::ReadFile(_) => return Answer::File(Some(Bytes::new())),
-            Step::Verify(piece) => {
-                let (is_whole, took) = (piece.first != 1, Duration::from_millis(3));
+            Step::Verify(segment) => {
+                let (is_whole, took) = (segment.first != 1, Duration::from_millis(3));
                 return Answer::Verified { is_whole, took };
             }
             _ => {}
@@ -231,13 +236,13 @@ fn describe(step: &Step) -> String {
     let name = whole.split(['(', ' ']).next().unwrap();
     match step {
         Step::List(_) | Step::Pause(_) => whole.clone(),
-        Step::ClaimFiles(pieces)
-        | Step::ClaimObjects(pieces)
-        | Step::Forget(pieces)
-        | Step::Discard(_, pieces) => format!("{name}{:?}", numbers(pieces)),
-        Step::Verify(piece) | Step::ReadFile(piece) => format!("{name} {}", piece.first),
+        Step::ClaimFiles(segments)
+        | Step::ClaimObjects(segments)
+        | Step::Forget(segments)
+        | Step::Discard(_, segments) => format!("{name}{:?}", numbers(segments)),
+        Step::Verify(segment) | Step::ReadFile(segment) => format!("{name} {}", segment.first),
         Step::Fetch(held, node) | Step::Send(held, node, _) => {
-            format!("{name} {} @{node}", held.piece.first)
+            format!("{name} {} @{node}", held.segment.first)
         }
         _ => name.to_owned(),
     }
@@ -297,7 +302,7 @@ fn a_file_stays_that_is_adopted_and_claimed_while_its_evidence_is_read() {
     let adopt = |step: &Step, cluster: &mut Cluster| {
         if matches!(step, Step::ReadEvidence(..)) {
             let mut row = cluster.row.clone();
-            row.catalog.revive([piece(0)]);
+            row.catalog.revive([segment(0)]);
             (cluster.committed, cluster.own[0].condition) = (Some(row), Unverified);
         }
         None
@@ -342,7 +347,7 @@ fn files_of_another_server_are_adopted_once_all_origins_have_removed_the_deleted
 #[test]
 fn a_file_is_claimed_after_a_barrier_and_a_folder_that_refuses_still_sends_its_copies() {
     let mut cluster = Cluster::new(&[Verified, Unclaimed]);
-    cluster.others = [Some(vec![piece(0)]), Some(vec![])];
+    cluster.others = [Some(vec![segment(0)]), Some(vec![])];
     let read_only = failing(Fault::Folder, |it| matches!(it, Step::ClaimFiles(_)));
     assert_eq!(
         cluster.play_with(cluster.pass(Work::Copy), read_only),
@@ -360,7 +365,7 @@ fn a_file_is_claimed_after_a_barrier_and_a_folder_that_refuses_still_sends_its_c
 fn a_listing_removes_nothing_from_a_row_that_has_changed_since() {
     let mut cluster = Cluster::new(&[Verified, Verified]);
     cluster.own.pop();
-    cluster.others = [Some(vec![piece(0)]), Some(vec![piece(0)])];
+    cluster.others = [Some(vec![segment(0)]), Some(vec![segment(0)])];
     let (bytes, mut is_first) = (cluster.row.catalog.recording.summary().unwrap().bytes, true);
     let overtake = move |step: &Step, cluster: &mut Cluster| {
         if matches!(step, Step::WriteRow { .. }) && std::mem::take(&mut is_first) {
@@ -385,11 +390,11 @@ fn a_listing_removes_nothing_from_a_row_that_has_changed_since() {
 fn a_publish_that_no_origin_has_noted_replaces_the_recording_only_with_this_logs_seal() {
     for (owner, is_replaced) in [(Owner::This, true), (Owner::Other, false)] {
         let mut cluster = Cluster::new(&[Verified]);
-        let piece = format!("{}-9-5-6-5-1-0-100r.flv", START_MS + 9_000)
+        let segment = format!("{}-9-5-6-5-1-0-100r.flv", START_MS + 9_000)
             .parse()
             .unwrap();
         cluster.own.push(Held {
-            piece,
+            segment,
             ..cluster.own[0]
         });
         cluster.owner = owner;
@@ -444,7 +449,7 @@ fn a_damaged_file_is_fetched_from_the_first_origin_that_has_a_good_copy() {
 #[test]
 fn a_lost_file_that_has_vanished_is_reported_once_and_forgotten() {
     let mut cluster = Cluster::new(&[Verified, Vanished]);
-    cluster.others = [Some(vec![piece(0)]), Some(vec![piece(0)])];
+    cluster.others = [Some(vec![segment(0)]), Some(vec![segment(0)])];
     assert_eq!(
         cluster.play(cluster.pass(Work::Count)),
         format!("{LIST}, Barrier, ReadRow, WriteRow, <Lost(1)>, Forget[1], <CountAgain>, {LOOK}")
@@ -454,7 +459,7 @@ fn a_lost_file_that_has_vanished_is_reported_once_and_forgotten() {
 #[test]
 fn a_leaving_origin_sends_what_only_leaving_origins_have() {
     let mut cluster = Cluster::new(&[Verified, Verified]);
-    cluster.others[1] = Some(vec![piece(0)]);
+    cluster.others[1] = Some(vec![segment(0)]);
     assert_eq!(
         cluster.play(Pass::evacuate(cluster.setup.clone(), vec![1, 2])),
         format!("{LIST}, Survey, ReadFile 1, Send 1 @3")
@@ -515,7 +520,7 @@ fn a_bad_file_is_discarded_only_if_the_object_store_is_known_to_have_the_segment
 fn objects_from_before_the_catalog_are_listed_claimed_and_indexed() {
     let mut cluster = Cluster::new(&[]).with_bucket();
     assert_eq!(
-        cluster.play(Pass::take_over(cluster.setup.clone(), vec![piece(0)])),
+        cluster.play(Pass::take_over(cluster.setup.clone(), vec![segment(0)])),
         "Barrier, ReadRow, WriteRow, ClaimObjects[0], Index"
     );
 }

@@ -76,9 +76,9 @@ impl Pass {
     }
 
     fn verify_file(&mut self) -> Option<Step> {
-        let piece = self.verification.due.front()?.piece;
+        let segment = self.verification.due.front()?.segment;
         self.then(&[Self::note_verified, Self::verify_file]);
-        Some(Step::Verify(piece))
+        Some(Step::Verify(segment))
     }
 
     fn note_verified(&mut self) -> Option<Step> {
@@ -87,7 +87,7 @@ impl Pass {
         if is_whole == (held.condition == Condition::Damaged) {
             self.events.push_back(Event::CountAgain);
         }
-        let cost = held.piece.bytes.max(FILE_COST_BYTES);
+        let cost = held.segment.bytes.max(FILE_COST_BYTES);
         verification.bytes += cost;
         match verification.scope {
             Scope::New => Some(Step::Pause(took)),

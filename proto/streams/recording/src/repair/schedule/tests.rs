@@ -37,10 +37,10 @@ fn key() -> StreamKey {
 impl Origin {
     fn new() -> Self {
         let (now, mut catalog) = (Instant::now(), Catalog::default());
-        let piece = "1766000000000-7-0-1-0-1-0-100a.flv".parse().unwrap();
-        catalog.adopt([piece], true);
+        let segment = "1766000000000-7-0-1-0-1-0-100a.flv".parse().unwrap();
+        catalog.adopt([segment], true);
         let digest = Digest::of(&[Held {
-            piece,
+            segment,
             condition: Condition::Verified,
             stored_ms: 0,
         }]);

@@ -1,6 +1,6 @@
 //! MP4 and FLV files that people have put into `vod.folder` or into the folder of an application, as recordings.
 //!
-//! Files stay as they are: [`Film`] makes the pieces when edges read them. Indexes are kept while they are used.
+//! Files stay as they are: [`VodFile`] makes the segments when edges read them. Indexes are kept while they are used.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
@@ -14,9 +14,9 @@ use model::StreamKey;
 use node::budget::Budget;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
-use recording::film::{APP, Film, Unplayable, flv, mp4};
-use recording::limits::{FILMS_BYTES, MOOF_BYTES_MAX, MOOV_BYTES_MAX};
-use recording::{Piece, spelling};
+use recording::limits::{MOOF_BYTES_MAX, MOOV_BYTES_MAX, VOD_FILES_BYTES};
+use recording::vod::{APP, Unplayable, VodFile, flv, mp4};
+use recording::{Segment, spelling};
 use rustix::fs::{Advice, fadvise};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
@@ -35,22 +35,22 @@ const INDEXED: usize = 2;
 
 /// The indexes that are kept take at most one part in so many of the memory limit. They are made between large temporary tables, so
 /// each keeps several times its size from being returned to the system.
-const FILMS_PART: u64 = 32;
+const VOD_FILES_PART: u64 = 32;
 
 /// With so few expected entries the cache has one shard, so it keeps an index as large as its whole capacity.
-const FILMS_EXPECTED: usize = 32;
+const VOD_FILES_EXPECTED: usize = 32;
 
 /// Bytes of an FLV file that are read at a time.
 const CHUNK: usize = 1 << 20;
 
 /// The folder. Clones are the same.
 #[derive(Clone)]
-pub struct Films(Arc<Shelf>);
+pub struct VodFiles(Arc<Shelf>);
 
 struct Shelf {
     folder: Option<PathBuf>,
     apps: Option<PathBuf>,
-    films: Cache<Stamp, Indexed, Weight>,
+    vod_files: Cache<Stamp, Indexed, Weight>,
     indexing: Semaphore,
     /// Bounds the threads that find and read files.
     threads: Arc<Semaphore>,
@@ -65,15 +65,15 @@ struct Stamp {
     changed_ms: u64,
 }
 
-type Indexed = Result<Arc<Film>, Arc<str>>;
+type Indexed = Result<Arc<VodFile>, Arc<str>>;
 
 #[derive(Clone)]
 struct Weight;
 
 impl Weighter<Stamp, Indexed> for Weight {
-    fn weight(&self, stamp: &Stamp, film: &Indexed) -> u64 {
-        let film = film.as_ref().map_or(0, |film| film.weight());
-        (film + stamp.path.as_os_str().len() + size_of::<Stamp>()) as u64
+    fn weight(&self, stamp: &Stamp, vod: &Indexed) -> u64 {
+        let vod = vod.as_ref().map_or(0, |vod| vod.weight());
+        (vod + stamp.path.as_os_str().len() + size_of::<Stamp>()) as u64
     }
 }
 
@@ -82,22 +82,22 @@ impl Weighter<Stamp, Indexed> for Weight {
 pub enum Found {
     /// Nothing.
     Nothing,
-    /// A film.
-    Film(Arc<Film>),
+    /// A VOD file.
+    VodFile(Arc<VodFile>),
     /// A file that cannot be played.
     Unplayable(Arc<str>),
     /// A file that is being read, or written.
     Preparing,
 }
 
-impl Films {
+impl VodFiles {
     pub fn new(folder: Option<PathBuf>, apps: Option<PathBuf>) -> Self {
         Self(Arc::new(Shelf {
             folder,
             apps,
-            films: Cache::with_weighter(
-                FILMS_EXPECTED,
-                Budget::of_process(0).cache(FILMS_PART, FILMS_BYTES),
+            vod_files: Cache::with_weighter(
+                VOD_FILES_EXPECTED,
+                Budget::of_process(0).cache(VOD_FILES_PART, VOD_FILES_BYTES),
                 Weight,
             ),
             indexing: Semaphore::new(INDEXED),
@@ -117,8 +117,8 @@ impl Films {
             return Found::Nothing;
         }
         // The task finishes the index even if the edge does not wait.
-        let (films, key) = (self.clone(), key.clone());
-        let found = node::task::spawn(async move { films.open(key).await });
+        let (vod_files, key) = (self.clone(), key.clone());
+        let found = node::task::spawn(async move { vod_files.open(key).await });
         found.await.unwrap_or(Found::Nothing)
     }
 
@@ -137,8 +137,8 @@ impl Films {
             let indexed = node::task::spawn_blocking(move || index(&stamp));
             indexed.await.map_err(drop)
         };
-        match self.0.films.get_or_insert_async(&stamp, indexing).await {
-            Ok(Ok(film)) => Found::Film(film),
+        match self.0.vod_files.get_or_insert_async(&stamp, indexing).await {
+            Ok(Ok(vod)) => Found::VodFile(vod),
             Ok(Err(why)) => Found::Unplayable(why),
             Err(()) => Found::Nothing,
         }
@@ -158,12 +158,12 @@ impl Films {
         .await
     }
 
-    /// The file of a piece; `None` if it is not one of a film.
-    pub async fn read(&self, key: &StreamKey, piece: Piece) -> Option<io::Result<Bytes>> {
-        let Found::Film(film) = self.wait_for(key).await else {
+    /// The file of a segment; `None` if it is not one of a VOD file.
+    pub async fn read(&self, key: &StreamKey, segment: Segment) -> Option<io::Result<Bytes>> {
+        let Found::VodFile(vod) = self.wait_for(key).await else {
             return None;
         };
-        let range = film.range(&piece)?;
+        let range = vod.range(&segment)?;
         let (shelf, key) = (self.0.clone(), key.clone());
         let read = move || {
             let missing = || io::Error::from(io::ErrorKind::NotFound);
@@ -172,7 +172,7 @@ impl Films {
             // The frames are read one by one, which disks do not expect.
             let len = (range.end - range.start).try_into().ok();
             let _ = fadvise(&file, range.start, len, Advice::WillNeed);
-            let data = film.file(&piece, |at, len| {
+            let data = vod.file(&segment, |at, len| {
                 let mut part = BytesMut::zeroed(len);
                 file.read_exact_at(&mut part, at)?;
                 Ok(part)
@@ -187,9 +187,9 @@ impl Films {
 impl Shelf {
     fn locate(&self, key: &StreamKey) -> Option<Stamp> {
         let path = key.path();
-        let film = self.folder.as_deref().zip(name(&path));
-        let film = film.and_then(|(folder, name)| locate(folder, name));
-        film.or_else(|| in_application(self.apps.as_deref()?, key))
+        let vod = self.folder.as_deref().zip(name(&path));
+        let vod = vod.and_then(|(folder, name)| locate(folder, name));
+        vod.or_else(|| in_application(self.apps.as_deref()?, key))
     }
 }
 
@@ -216,7 +216,7 @@ fn in_application(apps: &Path, key: &StreamKey) -> Option<Stamp> {
         .or_else(|| locate(&streams, whole).filter(|_| whole.contains('/')))
 }
 
-/// The name of a film, if this is the path of one.
+/// The name of a VOD file, if this is the path of one.
 fn name(path: &str) -> Option<&str> {
     path.strip_prefix(APP)?.strip_prefix('/')
 }
@@ -261,27 +261,27 @@ fn millis(time: Duration) -> u64 {
 fn index(stamp: &Stamp) -> Indexed {
     let file = stamp.path.display();
     match read(stamp) {
-        Ok(Ok(film)) => {
-            let missing = film.missing().join(", ");
+        Ok(Ok(vod)) => {
+            let missing = vod.missing().join(", ");
             if missing.is_empty() {
-                info!(%file, "film opened");
+                info!(%file, "a VOD file is opened");
             } else {
                 warn!(%file, missing, "players do not know the codecs of some tracks");
             }
-            Ok(Arc::new(film))
+            Ok(Arc::new(vod))
         }
         Ok(Err(why)) => {
-            warn!(%file, %why, "a film cannot be played");
+            warn!(%file, %why, "a VOD file cannot be played");
             Err(why.to_string().into())
         }
         Err(error) => {
-            warn!(%file, %error, "a film cannot be read");
+            warn!(%file, %error, "a VOD file cannot be read");
             Err("the file cannot be read".into())
         }
     }
 }
 
-fn read(stamp: &Stamp) -> io::Result<Result<Film, Unplayable>> {
+fn read(stamp: &Stamp) -> io::Result<Result<VodFile, Unplayable>> {
     let mut file = File::open(&stamp.path)?;
     if !header(&file, 0)?.is_some_and(|first| first.begins_a_file()) {
         return scan(&mut file, stamp.changed_ms);
@@ -339,7 +339,7 @@ fn header(file: &File, at: u64) -> io::Result<Option<mp4::Header>> {
     Ok(mp4::Header::read(&bytes[..len]))
 }
 
-fn scan(file: &mut File, changed_ms: u64) -> io::Result<Result<Film, Unplayable>> {
+fn scan(file: &mut File, changed_ms: u64) -> io::Result<Result<VodFile, Unplayable>> {
     let mut scan = flv::Scan::default();
     let mut chunk = vec![0; CHUNK];
     loop {
@@ -384,7 +384,7 @@ mod tests {
     #[test]
     fn names_stay_in_the_folder() {
         let temporary = tempfile::tempdir().unwrap();
-        let folder = temporary.path().join("films");
+        let folder = temporary.path().join("vod_files");
         fs::create_dir_all(folder.join("a b")).unwrap();
         for file in ["a b/Zoë.mp4", "100%.flv", "../above.flv", ".hidden.flv"] {
             fs::write(folder.join(file), "").unwrap();

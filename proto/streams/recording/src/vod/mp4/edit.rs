@@ -9,8 +9,8 @@ use model::Kind;
 
 use super::table::{Entries, Entry};
 use super::{Timed, u32_at, u64_at};
-use crate::film::Unplayable;
 use crate::limits::EDITS_MAX;
+use crate::vod::Unplayable;
 
 /// Audio before the first edit that is no longer than this is the encoder's delay, which decoders need. Edits may overlap
 /// by as much, since their lengths are in the coarser units of the movie.

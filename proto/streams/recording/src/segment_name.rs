@@ -1,22 +1,22 @@
-//! The name of a piece.
+//! The name of a segment.
 
 use std::fmt;
 use std::str::FromStr;
 
 use model::{Epoch, MediaTime, RecordMode};
 
-/// What the name of a piece says. Names sort by time.
+/// What the name of a segment says. Names sort by time.
 ///
 /// ```
-/// # use selvage_recording::Piece;
+/// # use selvage_recording::Segment;
 /// let name = "1766538000123-57-0-412-0-6006-2-1873421r.flv";
-/// let piece: Piece = name.parse()?;
-/// assert_eq!((piece.next - piece.first, piece.duration_ms), (412, 6006));
-/// assert_eq!(piece.to_string(), name);
-/// # Ok::<(), selvage_recording::NotAPiece>(())
+/// let segment: Segment = name.parse()?;
+/// assert_eq!((segment.next - segment.first, segment.duration_ms), (412, 6006));
+/// assert_eq!(segment.to_string(), name);
+/// # Ok::<(), selvage_recording::NotASegment>(())
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Piece {
+pub struct Segment {
     /// When its first frame was published: milliseconds since 1970.
     pub wall_ms: u64,
     /// The publish.
@@ -27,9 +27,9 @@ pub struct Piece {
     pub next: u64,
     /// The publisher's time at the first frame.
     pub time: MediaTime,
-    /// Milliseconds of media, to the beginning of the next piece.
+    /// Milliseconds of media, to the beginning of the next segment.
     pub duration_ms: u64,
-    /// Counts publishes and changed configurations: pieces with another number need new decoders. The upper digits
+    /// Counts publishes and changed configurations: segments with another number need new decoders. The upper digits
     /// are the [label](Self::label).
     pub discontinuity: u64,
     /// The length of the file.
@@ -38,19 +38,19 @@ pub struct Piece {
     pub mode: RecordMode,
 }
 
-/// A name is not that of a piece.
+/// A name is not that of a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct NotAPiece;
+pub struct NotASegment;
 
-impl fmt::Display for NotAPiece {
+impl fmt::Display for NotASegment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this is not the name of a piece of a recording")
+        f.write_str("this is not the name of a segment of a recording")
     }
 }
 
-impl std::error::Error for NotAPiece {}
+impl std::error::Error for NotASegment {}
 
-impl fmt::Display for Piece {
+impl fmt::Display for Segment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mode = match self.mode {
             RecordMode::Replace => 'r',
@@ -72,10 +72,10 @@ impl fmt::Display for Piece {
     }
 }
 
-impl FromStr for Piece {
-    type Err = NotAPiece;
+impl FromStr for Segment {
+    type Err = NotASegment;
 
-    fn from_str(name: &str) -> Result<Self, NotAPiece> {
+    fn from_str(name: &str) -> Result<Self, NotASegment> {
         let parse = || {
             let fields = name.strip_suffix(".flv")?;
             let (fields, mode) = fields.split_at_checked(fields.len().checked_sub(1)?)?;
@@ -88,7 +88,7 @@ impl FromStr for Piece {
             let mut numbers = fields.as_bytes().split(|byte| *byte == b'-');
             let wall_ms = padded_number(numbers.next()?, 13)?;
             let mut number = || padded_number(numbers.next()?, 1);
-            let piece = Self {
+            let segment = Self {
                 wall_ms,
                 epoch: Epoch(number()?),
                 first: number()?,
@@ -99,9 +99,9 @@ impl FromStr for Piece {
                 bytes: number()?,
                 mode,
             };
-            (numbers.next().is_none() && piece.first < piece.next).then_some(piece)
+            (numbers.next().is_none() && segment.first < segment.next).then_some(segment)
         };
-        parse().ok_or(NotAPiece)
+        parse().ok_or(NotASegment)
     }
 }
 
@@ -121,14 +121,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn other_names_are_no_pieces() {
+    fn other_names_are_no_segments() {
         let name = "1766538000123-57-0-412-0-6006-0-1873421a.flv";
-        assert!(name.parse::<Piece>().is_ok());
+        assert!(name.parse::<Segment>().is_ok());
         for other in [
             "",
             ".flv",
             "a.flv",
-            "film.mp4",
+            "vod.mp4",
             "1766538000123-57-0-412-0-6006-0-1873421.flv",
             "1766538000123-57-0-412-0-6006-0-1873421x.flv",
             "1766538000123-57-0-0-0-6006-0-1873421a.flv",
@@ -141,13 +141,13 @@ mod tests {
             "1766538000123-57-0-412-0-6006-0-99999999999999999999a.flv",
             "1766538000123-57-0-412-0-6006-0-1873421é.flv",
         ] {
-            assert_eq!(other.parse::<Piece>(), Err(NotAPiece), "{other}");
+            assert_eq!(other.parse::<Segment>(), Err(NotASegment), "{other}");
         }
     }
 
     #[test]
     fn names_sort_by_time() {
-        let piece = |wall_ms| Piece {
+        let segment = |wall_ms| Segment {
             wall_ms,
             epoch: Epoch(1),
             first: 0,
@@ -158,6 +158,6 @@ mod tests {
             bytes: 1,
             mode: RecordMode::Replace,
         };
-        assert!(piece(999_999_999_999).to_string() < piece(1_766_538_000_123).to_string());
+        assert!(segment(999_999_999_999).to_string() < segment(1_766_538_000_123).to_string());
     }
 }

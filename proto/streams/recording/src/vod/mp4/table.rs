@@ -1,9 +1,9 @@
 //! The tables of a track: where its frames are, and when.
 
 use super::{find, u32_at, u64_at};
-use crate::film::Unplayable;
-use crate::film::samples::FRAME_BYTES_MIN;
-use crate::limits::FILM_BYTES_MAX;
+use crate::limits::VOD_BYTES_MAX;
+use crate::vod::Unplayable;
+use crate::vod::samples::FRAME_BYTES_MIN;
 
 /// A frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,7 @@ pub(super) struct Entries<'a> {
 impl<'a> Entries<'a> {
     pub(super) fn new(table: &'a [u8]) -> Result<Self, Unplayable> {
         let sizes = Sizes::find(table).ok_or(Unplayable::Damaged)?;
-        if sizes.count > FILM_BYTES_MAX / FRAME_BYTES_MIN {
+        if sizes.count > VOD_BYTES_MAX / FRAME_BYTES_MIN {
             return Err(Unplayable::TooLong);
         }
         let read = || {

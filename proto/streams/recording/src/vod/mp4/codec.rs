@@ -6,7 +6,7 @@ use segment::Presentation;
 
 use super::display::Display;
 use super::find;
-use crate::film::Form;
+use crate::vod::Form;
 
 /// A sample description.
 #[derive(Clone, Debug)]

@@ -1,4 +1,4 @@
-//! Pieces of recordings on their way to an origin.
+//! Segments of recordings on their way to an origin.
 
 use std::num::NonZeroU64;
 use std::time::Duration;
@@ -7,16 +7,16 @@ use bytes::{Bytes, BytesMut};
 use model::StreamKey;
 use tonic::Status;
 
-use crate::limits::PIECE_DATA_BYTES;
-use crate::v1::{PieceData, PieceQuery};
+use crate::limits::SEGMENT_DATA_BYTES;
+use crate::v1::{SegmentData, SegmentQuery};
 
-/// Origins from which on each piece has two copies.
+/// Origins from which on each segment has two copies.
 const ORIGINS_FOR_COPIES: usize = 3;
 
 /// The metadata key of a refusal to remove origins that ends by itself, because their recordings are being moved.
 pub const MOVING: &str = "selvage-moving";
 
-/// How many of so many origins keep a piece, unless it is configured.
+/// How many of so many origins keep a segment, unless it is configured.
 #[must_use]
 pub const fn copies(origins: usize) -> usize {
     if origins >= ORIGINS_FOR_COPIES { 2 } else { 1 }
@@ -29,7 +29,7 @@ pub fn copies_of(configured: Option<NonZeroU64>, origins: usize) -> usize {
     configured.unwrap_or(copies(origins))
 }
 
-/// Stores an imported piece at the first of `origins` that take it within `timeout`, until it has its [`copies`]. Returns how
+/// Stores an imported segment at the first of `origins` that take it within `timeout`, until it has its [`copies`]. Returns how
 /// many have it.
 ///
 /// # Errors
@@ -54,18 +54,18 @@ pub async fn store_copies<C, T, F: Future<Output = Result<T, Status>>>(
     if stored == 0 { Err(why) } else { Ok(stored) }
 }
 
-/// The messages of `Recordings.Store`: the name of a piece, and its file in messages of a useful size. `details` has the other
+/// The messages of `Recordings.Store`: the name of a segment, and its file in messages of a useful size. `details` has the other
 /// fields of the first message.
 pub fn store(
     key: &StreamKey,
-    piece: String,
+    segment: String,
     parts: &[Bytes],
-    details: PieceQuery,
-) -> impl Iterator<Item = PieceData> + Send + use<> {
-    let first = PieceData {
-        piece: Some(PieceQuery {
+    details: SegmentQuery,
+) -> impl Iterator<Item = SegmentData> + Send + use<> {
+    let first = SegmentData {
+        segment: Some(SegmentQuery {
             key: Some(key.into()),
-            piece,
+            segment,
             ..details
         }),
         data: Bytes::new(),
@@ -73,17 +73,17 @@ pub fn store(
     let mut parts = Vec::from(parts).into_iter();
     let mut left = Bytes::new();
     let rest = std::iter::from_fn(move || {
-        let mut data = BytesMut::with_capacity(PIECE_DATA_BYTES);
-        while data.len() < PIECE_DATA_BYTES {
+        let mut data = BytesMut::with_capacity(SEGMENT_DATA_BYTES);
+        while data.len() < SEGMENT_DATA_BYTES {
             if left.is_empty() {
                 let Some(next) = parts.next() else { break };
                 left = next;
             }
-            let taken = left.len().min(PIECE_DATA_BYTES - data.len());
+            let taken = left.len().min(SEGMENT_DATA_BYTES - data.len());
             data.extend_from_slice(&left.split_to(taken));
         }
-        (!data.is_empty()).then(|| PieceData {
-            piece: None,
+        (!data.is_empty()).then(|| SegmentData {
+            segment: None,
             data: data.freeze(),
         })
     });

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //!  moov of an MP4 file ─▶ mp4::read ─┐
-//!                                    ├▶ Film ─▶ Pieces, and their bytes
+//!                                    ├▶ VOD file ─▶ Segments, and their bytes
 //!  all of an FLV file ─▶ flv::Scan ──┘
 //! ```
 //!
-//! A film knows where each frame is in its file. A [`Piece`] is made of these frames whenever it is read, so nothing is
-//! copied. Its name depends on the file alone: every origin that has the same file has the same pieces.
+//! A VOD file knows where each frame is in its file. A [`Segment`] is made of these frames whenever it is read, so nothing is
+//! copied. Its name depends on the file alone: every origin that has the same file has the same segments.
 
 pub mod flv;
 pub mod mp4;
@@ -26,17 +26,17 @@ use segment::limits::PAUSE_MS;
 use segment::{Cut, silence};
 
 use self::samples::{Before, Sample, Samples};
-use crate::limits::{FILM_BYTES_MAX, FILM_PIECE_MS, PIECE_BYTES_MAX, PIECE_MS_MAX};
-use crate::piece::Piece;
+use crate::limits::{SEGMENT_BYTES_MAX, SEGMENT_MS_MAX, VOD_BYTES_MAX, VOD_SEGMENT_MS};
+use crate::segment_name::Segment;
 use crate::span::Span;
 use crate::writer::{EMPTY, encode, length};
 
-/// The application whose streams are films.
+/// The application whose streams are VOD files.
 pub const APP: &str = "vod";
 
 /// A file that can be played.
 #[derive(Clone, Debug, Default)]
-pub struct Film {
+pub struct VodFile {
     forms: Vec<Form>,
     samples: Samples,
     parts: Vec<Part>,
@@ -44,10 +44,10 @@ pub struct Film {
     missing: Vec<String>,
 }
 
-/// A piece, whose frames are numbered as the samples are.
+/// A segment, whose frames are numbered as the samples are.
 #[derive(Clone, Debug)]
 struct Part {
-    piece: Piece,
+    segment: Segment,
     in_force: Arc<[Frame]>,
     /// Where its frames are in `samples`.
     place: usize,
@@ -59,7 +59,7 @@ struct Part {
 
 impl Part {
     fn stamps(&self) -> impl Iterator<Item = Frame> {
-        let time = self.piece.time;
+        let time = self.segment.time;
         let silent = self.silent.iter().map(move |it| silence::stored(it, time));
         silent.chain(self.cut.map(|cut| cut.frame(time)))
     }
@@ -89,7 +89,7 @@ pub enum Unplayable {
     Codecs(Vec<String>),
     /// It has neither pictures nor sound.
     Empty,
-    /// Its index takes more than [`FILM_BYTES_MAX`].
+    /// Its index takes more than [`VOD_BYTES_MAX`].
     TooLong,
     /// It uses a feature of its format that cannot be honoured. The text says which.
     Unsupported(&'static str),
@@ -112,7 +112,7 @@ impl fmt::Display for Unplayable {
             Self::TooLong => write!(
                 f,
                 "the file is too long: its index takes more than {} MiB",
-                FILM_BYTES_MAX >> 20
+                VOD_BYTES_MAX >> 20
             ),
         }
     }
@@ -120,10 +120,10 @@ impl fmt::Display for Unplayable {
 
 impl std::error::Error for Unplayable {}
 
-impl Film {
-    /// Its pieces.
-    pub fn pieces(&self) -> impl Iterator<Item = Piece> {
-        self.parts.iter().map(|part| part.piece)
+impl VodFile {
+    /// Its segments.
+    pub fn segments(&self) -> impl Iterator<Item = Segment> {
+        self.parts.iter().map(|part| part.segment)
     }
 
     /// What cannot be played of it: names of codecs.
@@ -138,25 +138,25 @@ impl Film {
         self.samples.len() + self.parts.len() * size_of::<Part>()
     }
 
-    /// The part of the film's file that a piece is made of; `None` if it is not of this film.
+    /// The part of the VOD file's file that a segment is made of; `None` if it is not of this VOD file.
     #[must_use]
-    pub fn range(&self, piece: &Piece) -> Option<Range<u64>> {
+    pub fn range(&self, segment: &Segment) -> Option<Range<u64>> {
         let range = |sample: Sample| sample.at..sample.at + u64::from(sample.len);
-        let ranges = self.samples(self.part(piece)?).map(range);
+        let ranges = self.samples(self.part(segment)?).map(range);
         ranges.reduce(|all, it| all.start.min(it.start)..all.end.max(it.end))
     }
 
-    /// The file of a piece; `None` if it is not of this film. `read` returns so many bytes of the film's file, from an
+    /// The file of a segment; `None` if it is not of this VOD file. `read` returns so many bytes of the VOD file's file, from an
     /// offset on.
     ///
     /// # Errors
     /// Those of `read`, or the file has changed.
     pub fn file(
         &self,
-        piece: &Piece,
+        segment: &Segment,
         mut read: impl FnMut(u64, usize) -> io::Result<BytesMut>,
     ) -> io::Result<Option<Vec<Bytes>>> {
-        let Some(part) = self.part(piece) else {
+        let Some(part) = self.part(segment) else {
             return Ok(None);
         };
         let mut frames = Vec::new();
@@ -166,21 +166,21 @@ impl Film {
         }
         let in_force: Vec<Frame> = part.in_force.iter().cloned().chain(part.stamps()).collect();
         let (data, bytes) = encode(&in_force, &frames);
-        if bytes != piece.bytes {
+        if bytes != segment.bytes {
             let changed = "the file has changed while it was read";
             return Err(io::Error::new(io::ErrorKind::InvalidData, changed));
         }
         Ok(Some(data))
     }
 
-    fn part(&self, piece: &Piece) -> Option<&Part> {
-        let before = |part: &Part| part.piece.first < piece.first;
+    fn part(&self, segment: &Segment) -> Option<&Part> {
+        let before = |part: &Part| part.segment.first < segment.first;
         let part = self.parts.get(self.parts.partition_point(before))?;
-        (part.piece == *piece).then_some(part)
+        (part.segment == *segment).then_some(part)
     }
 
     fn samples(&self, part: &Part) -> impl Iterator<Item = Sample> {
-        let count = part.piece.next - part.piece.first;
+        let count = part.segment.next - part.segment.first;
         let samples = self.samples.from(part.place);
         samples.take(usize::try_from(count).unwrap_or(usize::MAX))
     }
@@ -210,10 +210,10 @@ const DELTA: u8 = 0x80;
 /// Milliseconds of an audio frame at the usual sample rates.
 const AUDIO_FRAME_MS: u64 = 22;
 
-/// Cuts a film into pieces.
+/// Cuts a VOD file into segments.
 #[derive(Debug, Default)]
 struct Editor {
-    film: Film,
+    vod: VodFile,
     configs: Configs,
     open: Option<Open>,
     /// The number of the next frame, and what it differs from.
@@ -231,10 +231,10 @@ struct Editor {
     silent_until: u64,
     /// A configuration has changed with this frame.
     is_changed: bool,
-    /// The last cut, if the file has the stamps of a publish, and whether a piece begins with the next frame.
+    /// The last cut, if the file has the stamps of a publish, and whether a segment begins with the next frame.
     cut: Option<(Cut, bool)>,
     discontinuity: u64,
-    /// Milliseconds of all pieces.
+    /// Milliseconds of all segments.
     duration_ms: u64,
 }
 
@@ -255,14 +255,14 @@ struct Open {
 struct Shot<'a> {
     kind: Kind,
     class: Class,
-    /// Bytes in the file of a piece.
+    /// Bytes in the file of a segment.
     bytes: u64,
     /// The frame, if it is a configuration.
     config: Option<&'a Frame>,
 }
 
 impl Editor {
-    /// A segment of HLS begins with the next frame. From now on pieces begin only at such cuts.
+    /// An HLS segment begins with the next frame. From now on, recording segments begin only at such cuts.
     fn handle_cut(&mut self, cut: Cut) {
         let begins = self.cut.is_some_and(|(_, begins)| begins) || cut.is_major();
         self.cut = Some((cut, begins));
@@ -288,7 +288,7 @@ impl Editor {
         }
     }
 
-    /// Whether a piece begins with a frame of a file without cuts. Counts changed configurations.
+    /// Whether a segment begins with a frame of a file without cuts. Counts changed configurations.
     fn begins_at(&mut self, time: MediaTime, shot: &Shot<'_>) -> bool {
         let is_changed = shot.config.is_some_and(|new| {
             let mut known = self.configs.frames().iter();
@@ -296,23 +296,23 @@ impl Editor {
             new.kind != Kind::Data && same.is_some_and(|old| old.payload != new.payload)
         });
         let passed = |since: MediaTime| time.0.saturating_sub(since.0);
-        // A pause of one track stays within a piece if it can: browsers stall at a segment that lacks a track.
+        // A pause of one track stays within a segment if it can: browsers stall at one that lacks a track.
         let began = self.open.as_ref().map(|open| open.time);
         let video = self.video.or(began.filter(|_| self.has_pictures));
         let can_begin = match shot.class {
             Class::Key => self.audio.is_none_or(|audio| {
-                passed(audio) < PAUSE_MS || began.is_some_and(|it| passed(it) >= PIECE_MS_MAX)
+                passed(audio) < PAUSE_MS || began.is_some_and(|it| passed(it) >= SEGMENT_MS_MAX)
             }),
-            Class::Audio => video.is_none_or(|video| passed(video) >= PIECE_MS_MAX),
+            Class::Audio => video.is_none_or(|video| passed(video) >= SEGMENT_MS_MAX),
             Class::Config | Class::Clear | Class::Delta | Class::Data | Class::Cut => false,
         };
-        let is_long = began.is_some_and(|began| passed(began) >= FILM_PIECE_MS);
+        let is_long = began.is_some_and(|began| passed(began) >= VOD_SEGMENT_MS);
         self.is_changed |= is_changed;
         is_changed || can_begin && is_long
     }
 
     fn push(&mut self, sample: Sample, shot: &Shot<'_>) -> Result<(), Unplayable> {
-        if self.film.weight() >= FILM_BYTES_MAX {
+        if self.vod.weight() >= VOD_BYTES_MAX {
             return Err(Unplayable::TooLong);
         }
         let time = MediaTime(sample.time.into());
@@ -335,7 +335,7 @@ impl Editor {
             Class::Config | Class::Clear | Class::Data | Class::Cut => {}
         }
         let begins = self.open.as_ref().is_none_or(|open| {
-            let is_full = open.bytes + shot.bytes > PIECE_BYTES_MAX as u64;
+            let is_full = open.bytes + shot.bytes > SEGMENT_BYTES_MAX as u64;
             open.span.newest().is_some() && (is_due || is_full)
         });
         if begins {
@@ -345,7 +345,7 @@ impl Editor {
             self.before = Before::default();
             self.open = Some(Open {
                 first: self.next,
-                place: self.film.samples.len(),
+                place: self.vod.samples.len(),
                 time,
                 bytes: EMPTY + in_force.iter().map(length).sum::<u64>(),
                 in_force,
@@ -362,11 +362,11 @@ impl Editor {
             open.span.note(shot.kind, shot.class, time);
             open.bytes += shot.bytes;
             open.cut = self.cut.map(|(cut, _)| cut);
-            if self.film.parts.is_empty() {
+            if self.vod.parts.is_empty() {
                 open.time = open.span.earliest().unwrap_or(open.time);
             }
         }
-        self.film.samples.push(&mut self.before, &sample);
+        self.vod.samples.push(&mut self.before, &sample);
         self.next += 1;
         Ok(())
     }
@@ -377,7 +377,7 @@ impl Editor {
         let Some(duration_ms) = open.span.duration_ms(open.time, next, step_ms) else {
             return;
         };
-        let piece = Piece {
+        let segment = Segment {
             // To be completed at the end.
             wall_ms: self.duration_ms,
             epoch: Epoch(0),
@@ -390,8 +390,8 @@ impl Editor {
             mode: RecordMode::Replace,
         };
         self.duration_ms += duration_ms;
-        self.film.parts.push(Part {
-            piece,
+        self.vod.parts.push(Part {
+            segment,
             in_force: open.in_force,
             place: open.place,
             cut: open.cut,
@@ -399,23 +399,23 @@ impl Editor {
         });
     }
 
-    /// The film of a file that was changed at this time: milliseconds since 1970. A newer file replaces an older one, as
+    /// The VOD file of a file that was changed at this time: milliseconds since 1970. A newer file replaces an older one, as
     /// a newer recording would.
-    fn finish(mut self, changed_ms: u64) -> Result<Film, Unplayable> {
+    fn finish(mut self, changed_ms: u64) -> Result<VodFile, Unplayable> {
         self.close(None);
-        if self.film.parts.is_empty() {
+        if self.vod.parts.is_empty() {
             return Err(Unplayable::Empty);
         }
         let began = changed_ms.saturating_sub(self.duration_ms).max(1);
         let (video, audio) = (self.video.map(|_| 0), self.audio.map(|_| 0));
-        for part in &mut self.film.parts {
+        for part in &mut self.vod.parts {
             part.cut = part
                 .cut
                 .or(Some(Cut::of_file(video, audio, video.is_none())));
-            part.piece.bytes += part.stamps().map(|it| length(&it)).sum::<u64>();
-            part.piece.wall_ms += began;
-            part.piece.epoch = Epoch(began);
+            part.segment.bytes += part.stamps().map(|it| length(&it)).sum::<u64>();
+            part.segment.wall_ms += began;
+            part.segment.epoch = Epoch(began);
         }
-        Ok(self.film)
+        Ok(self.vod)
     }
 }

@@ -1,6 +1,6 @@
 //! FLV files: everything is read once, to find the frames. Damaged parts are left out.
 
-use ::flv::file::{Piece as Part, Repairer, Tag};
+use ::flv::file::{Repairer, Segment as Part, Tag};
 use ::flv::frame;
 use bytes::BytesMut;
 use media::limits::FRAME_PAYLOAD_MAX;
@@ -8,7 +8,7 @@ use model::{Class, Epoch, Kind, MediaTime, Unwrapper};
 use segment::limits::APART_MS;
 use segment::{Cut, Cutter, timeline};
 
-use super::{Editor, Film, Form, Sample, Shot, Unplayable};
+use super::{Editor, Form, Sample, Shot, Unplayable, VodFile};
 use crate::writer::length;
 
 /// Reads a file from its beginning to its end.
@@ -33,7 +33,7 @@ impl Default for Scan {
     fn default() -> Self {
         let mut editor = Editor::default();
         // The messages are in the file.
-        editor.film.forms = Vec::from(KINDS.map(|kind| Form {
+        editor.vod.forms = Vec::from(KINDS.map(|kind| Form {
             kind,
             heads: [Vec::new(), Vec::new()],
             has_composition: false,
@@ -115,11 +115,11 @@ impl Scan {
         self.editor.push(sample, &shot)
     }
 
-    /// The film of a file that was changed at this time: milliseconds since 1970.
+    /// The VOD file of a file that was changed at this time: milliseconds since 1970.
     ///
     /// # Errors
     /// There is nothing to play.
-    pub fn finish(self, changed_ms: u64) -> Result<Film, Unplayable> {
+    pub fn finish(self, changed_ms: u64) -> Result<VodFile, Unplayable> {
         self.editor.finish(changed_ms)
     }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use model::{Frame, Kind, MediaTime};
 
 use super::codec::Codec;
-use crate::film::{DELTA, Form, Unplayable};
 use crate::metadata;
+use crate::vod::{DELTA, Form, Unplayable};
 
 pub(super) const TOO_MANY: Unplayable =
     Unplayable::Unsupported("the file has too many sample descriptions");

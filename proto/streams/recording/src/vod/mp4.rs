@@ -21,7 +21,7 @@ use self::edit::{Pace, Schedule};
 use self::fragment::Fragments;
 use self::table::{Entries, Entry};
 use super::samples::Sample;
-use super::{DELTA, Editor, Film, Shot, Unplayable};
+use super::{DELTA, Editor, Shot, Unplayable, VodFile};
 use crate::limits::DESCRIPTIONS_MAX;
 use crate::writer::length;
 
@@ -117,7 +117,7 @@ struct Timed {
 #[derive(Debug)]
 pub struct Reader {
     editor: Editor,
-    /// The time at which the film begins, in the times of its tracks.
+    /// The time at which the VOD file begins, in the times of its tracks.
     begins: Option<i64>,
     descriptions: BTreeMap<Kind, Descriptions>,
     fragments: Option<Fragments>,
@@ -162,7 +162,7 @@ impl Reader {
             has_pictures: chosen[0].is_some(),
             ..Editor::default()
         };
-        editor.film.missing = missing;
+        editor.vod.missing = missing;
         let defaults = find(moov, &[b"mvex"]);
         let (mut descriptions, mut schedules, mut frames) = (BTreeMap::new(), vec![], vec![]);
         for track in chosen.into_iter().flatten() {
@@ -185,7 +185,7 @@ impl Reader {
             let mut placed = placed.peekable();
             let first = placed.peek().map_or(1, |it| it.entry.description);
             let all = track.descriptions.clone();
-            let (own, configs) = Descriptions::begin(all, first, &mut editor.film.forms)?;
+            let (own, configs) = Descriptions::begin(all, first, &mut editor.vod.forms)?;
             // Metadata first, as in FLV files.
             for config in configs.iter().rev() {
                 editor.configs.note(config, &media::Limits::DEFAULT);
@@ -212,7 +212,7 @@ impl Reader {
     /// Reads the content of a `moof` box, which begins at this place of the file.
     ///
     /// # Errors
-    /// The film is too long.
+    /// The VOD file is too long.
     pub fn handle_fragment(&mut self, at: u64, moof: &[u8]) -> Result<(), Unplayable> {
         if let Some(fragments) = &mut self.fragments {
             fragments.read(at, moof);
@@ -220,11 +220,11 @@ impl Reader {
         self.release(false)
     }
 
-    /// The film of a file that was changed at this time: milliseconds since 1970.
+    /// The VOD file of a file that was changed at this time: milliseconds since 1970.
     ///
     /// # Errors
     /// There is nothing to play.
-    pub fn finish(mut self, changed_ms: u64) -> Result<Film, Unplayable> {
+    pub fn finish(mut self, changed_ms: u64) -> Result<VodFile, Unplayable> {
         self.release(true)?;
         self.editor.finish(changed_ms)
     }
@@ -274,8 +274,7 @@ impl Reader {
             .descriptions
             .get_mut(&kind)
             .ok_or(Unplayable::Damaged)?;
-        let (form, configs) =
-            descriptions.select(entry.description, &mut self.editor.film.forms)?;
+        let (form, configs) = descriptions.select(entry.description, &mut self.editor.vod.forms)?;
         let sample = Sample {
             at: entry.at,
             len: entry.len,
@@ -300,7 +299,7 @@ impl Reader {
                 &shot,
             )?;
         }
-        let form = &self.editor.film.forms[usize::from(form)];
+        let form = &self.editor.vod.forms[usize::from(form)];
         let class = match kind {
             Kind::Video if entry.is_key => Class::Key,
             Kind::Video => Class::Delta,

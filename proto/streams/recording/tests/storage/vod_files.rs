@@ -5,8 +5,8 @@ use std::io;
 use bytes::{Bytes, BytesMut};
 use model::{Class, Frame};
 use proptest::prelude::*;
-use recording::film::{Film, Unplayable, flv, mp4};
-use recording::{Content, Exporter, File, Format, Importer, Piece, Plan, Timeline};
+use recording::vod::{Unplayable, VodFile, flv, mp4};
+use recording::{Content, Exporter, File, Format, Importer, Plan, Segment, Timeline};
 use selvage_recording as recording;
 
 const CHANGED: u64 = 1_798_081_300_000;
@@ -15,9 +15,9 @@ const CHANGED: u64 = 1_798_081_300_000;
 fn file(format: Format) -> Vec<u8> {
     let name = "1798081233550-14-3-32-0-2120-0-6026a.flv";
     let stored = std::fs::read(format!("tests/format-1/{name}")).unwrap();
-    let piece: Piece = name.parse().unwrap();
-    let content = Content::read(&piece, BytesMut::from(&stored[..])).unwrap();
-    let timeline = Timeline::new([piece]);
+    let segment: Segment = name.parse().unwrap();
+    let content = Content::read(&segment, BytesMut::from(&stored[..])).unwrap();
+    let timeline = Timeline::new([segment]);
     let mut exporter = Exporter::new(format);
     exporter.push(&timeline.entries()[0], &content);
     let file = exporter.finish().files.remove(0);
@@ -25,7 +25,7 @@ fn file(format: Format) -> Vec<u8> {
     [&file.head[..], &body.concat()].concat()
 }
 
-fn scan(file: &[u8]) -> Result<Film, Unplayable> {
+fn scan(file: &[u8]) -> Result<VodFile, Unplayable> {
     let mut scan = flv::Scan::default();
     for part in file.chunks(1_000) {
         scan.handle_bytes(part)?;
@@ -48,19 +48,19 @@ fn index(file: &[u8]) -> &[u8] {
 }
 
 /// A file with one index.
-fn whole(file: &[u8]) -> Result<Film, Unplayable> {
+fn whole(file: &[u8]) -> Result<VodFile, Unplayable> {
     mp4::Reader::new(index(file), file.len() as u64)?.finish(CHANGED)
 }
 
-fn read(film: &Film, file: &[u8], piece: &Piece) -> io::Result<Content> {
+fn read(vod: &VodFile, file: &[u8], segment: &Segment) -> io::Result<Content> {
     let part = |at: u64, len: usize| {
         let at = usize::try_from(at).unwrap();
         let part = file.get(at..at + len);
         part.map(BytesMut::from)
             .ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     };
-    let data = film.file(piece, part)?.unwrap().concat();
-    Ok(Content::read(piece, BytesMut::from(&data[..])).unwrap())
+    let data = vod.file(segment, part)?.unwrap().concat();
+    Ok(Content::read(segment, BytesMut::from(&data[..])).unwrap())
 }
 
 /// Codec data and times of the media.
@@ -84,20 +84,20 @@ fn media(contents: &[Content]) -> Vec<(Class, u64, Bytes)> {
 #[test]
 fn the_frames_of_mp4_and_flv_files_are_played_where_they_are() {
     let name = "1798081233550-14-3-32-0-2120-0-6026a.flv";
-    let piece: Piece = name.parse().unwrap();
+    let segment: Segment = name.parse().unwrap();
     let stored = std::fs::read(format!("tests/format-1/{name}")).unwrap();
-    let stored = Content::read(&piece, BytesMut::from(&stored[..])).unwrap();
-    let films = [Format::Mp4, Format::Flv].map(|format| {
+    let stored = Content::read(&segment, BytesMut::from(&stored[..])).unwrap();
+    let vod_files = [Format::Mp4, Format::Flv].map(|format| {
         let file = file(format);
-        let film = match format {
+        let vod = match format {
             Format::Mp4 => whole(&file),
             Format::Flv => scan(&file),
         };
-        (film.unwrap(), file)
+        (vod.unwrap(), file)
     });
-    for (film, file) in films {
-        let pieces: Vec<_> = film.pieces().collect();
-        let contents = pieces.iter().map(|it| read(&film, &file, it).unwrap());
+    for (vod, file) in vod_files {
+        let segments: Vec<_> = vod.segments().collect();
+        let contents = segments.iter().map(|it| read(&vod, &file, it).unwrap());
         let contents: Vec<_> = contents.collect();
         let (played, expected) = (media(&contents), media(std::slice::from_ref(&stored)));
         assert_eq!(played.len(), expected.len());
@@ -109,18 +109,18 @@ fn the_frames_of_mp4_and_flv_files_are_played_where_they_are() {
             let apart = (time + first).abs_diff(*expected_time);
             assert!(apart <= 1, "{time} instead of {expected_time}");
         }
-        // The film ended when its file was written.
-        let last = pieces.last().unwrap();
+        // The VOD file ended when its file was written.
+        let last = segments.last().unwrap();
         assert_eq!(last.wall_ms + last.duration_ms, CHANGED);
-        assert_eq!(Timeline::new(pieces.clone()).duration_ms() / 100, 21);
+        assert_eq!(Timeline::new(segments.clone()).duration_ms() / 100, 21);
         assert!(!contents[0].in_force.is_empty() || !contents[0].frames.is_empty());
-        // A file that is shorter now is no longer this film.
+        // A file that is shorter now is no longer this VOD file.
         let cut = &file[..file.len() / 2];
-        assert!(read(&film, cut, last).is_err());
+        assert!(read(&vod, cut, last).is_err());
     }
 }
 
-/// A recording with 30 pictures and 43 sounds a second, and its pieces.
+/// A recording with 30 pictures and 43 sounds a second, and its segments.
 fn recorded(seconds: u64) -> (Timeline, Vec<Content>) {
     let tag = |type_id, time: u64, payload: &[u8]| ::flv::file::Tag {
         type_id,
@@ -161,10 +161,10 @@ fn recorded(seconds: u64) -> (Timeline, Vec<Content>) {
     made.extend(importer.end());
     let contents = made.iter().map(|it| {
         let file = BytesMut::from(&it.data.concat()[..]);
-        Content::read(&it.piece, file).unwrap()
+        Content::read(&it.segment, file).unwrap()
     });
     let contents = contents.collect();
-    (Timeline::new(made.iter().map(|it| it.piece)), contents)
+    (Timeline::new(made.iter().map(|it| it.segment)), contents)
 }
 
 /// All bytes of a file.
@@ -180,19 +180,19 @@ fn written(file: &File, contents: &[Content]) -> Vec<u8> {
 
 /// The media of a file, read as any other.
 fn seen(format: Format, file: &[u8]) -> Vec<(Class, u64, Bytes)> {
-    let film = match format {
+    let vod = match format {
         Format::Mp4 => fragmented(file),
         Format::Flv => scan(file),
     };
-    let film = film.unwrap();
-    let contents = film
-        .pieces()
-        .map(|piece| read(&film, file, &piece).unwrap());
+    let vod = vod.unwrap();
+    let contents = vod
+        .segments()
+        .map(|segment| read(&vod, file, &segment).unwrap());
     media(&contents.collect::<Vec<_>>())
 }
 
 /// A file with or without fragments.
-fn fragmented(file: &[u8]) -> Result<Film, Unplayable> {
+fn fragmented(file: &[u8]) -> Result<VodFile, Unplayable> {
     let mut reader = mp4::Reader::new(index(file), file.len() as u64)?;
     let mut at = 0;
     while let Some(header) = mp4::Header::read(&file[at..]) {
@@ -230,7 +230,7 @@ fn an_hour_is_exported_whole() {
 }
 
 #[test]
-fn files_of_long_recordings_need_only_the_names_of_their_pieces() {
+fn files_of_long_recordings_need_only_the_names_of_their_segments() {
     let (timeline, contents) = recorded(60);
     assert!(timeline.entries().len() > 8);
     for format in [Format::Mp4, Format::Flv] {
@@ -285,12 +285,12 @@ proptest! {
                 let at = from + at.index(file.len() - from);
                 file[at] = *value;
             }
-            let film = match format {
+            let vod = match format {
                 Format::Mp4 => whole(&file),
                 Format::Flv => scan(&file),
             };
-            for piece in film.iter().flat_map(Film::pieces) {
-                let _ = film.as_ref().unwrap().file(&piece, |at, len| {
+            for segment in vod.iter().flat_map(VodFile::segments) {
+                let _ = vod.as_ref().unwrap().file(&segment, |at, len| {
                     let at = usize::try_from(at).unwrap();
                     Ok(file.get(at..at + len).unwrap_or_default().into())
                 });

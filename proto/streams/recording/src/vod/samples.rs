@@ -1,4 +1,4 @@
-//! Where frames are in a file, in some 5 bytes each: a film of two days has 13 million.
+//! Where frames are in a file, in some 5 bytes each: a VOD file of two days has 13 million.
 
 use model::leb128::{put, put_signed, take, take_signed};
 
