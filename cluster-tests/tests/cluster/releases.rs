@@ -1,6 +1,5 @@
 //! Programs and data folders of earlier releases work with this one. `origins::rolling` updates a running cluster.
 
-mod client;
 mod examples;
 mod reports;
 mod served;

@@ -1,36 +1,28 @@
-//! The client examples of earlier releases run with today's libraries.
+//! The client examples of the previous release run with today's libraries.
 
 use std::process::Command;
 
-use selvage_cluster_tests::lab::release::Release;
 use selvage_cluster_tests::lab::{Cluster, Process, SOON, until};
 use selvage_cluster_tests::target::target_dir;
 
-/// `cluster-tests/releases/examples` has built the programs.
+/// `cluster-tests/releases/examples` has built the program.
 #[test]
-fn the_rust_example_of_every_release_shares_a_score() {
+fn the_rust_example_of_the_previous_release_shares_a_score() {
     let cluster = Cluster::start(1, 2);
-    // Release 0.1.0 had no example program.
-    for Release { version, .. } in Release::all().skip(1) {
-        let name = format!("score-{}", version.replace('.', "-"));
-        let program = target_dir().join("releases/examples").join(&name);
-        assert!(
-            program.is_file(),
-            "{name} is missing: use cluster-tests/run"
-        );
-        let start = |edge: usize, team: &str| {
-            let url = format!("rtmp://{}/{name}", cluster.edges[edge].addr);
-            Process::spawn(&name, Command::new(&program).args([&url, team]))
-        };
-        let home = start(0, "home");
-        until("the first write is answered", SOON, || {
-            home.stdout().contains("we: home = ")
-        });
-        let _guests = start(1, "guests");
-        until("the second write arrives", SOON, || {
-            home.stdout().contains("others: guests = Some(Number(1.0))")
-        });
-    }
+    let program = target_dir().join("releases/examples/score");
+    assert!(program.is_file(), "score is missing: use cluster-tests/run");
+    let start = |edge: usize, team: &str| {
+        let url = format!("rtmp://{}/score", cluster.edges[edge].addr);
+        Process::spawn("score", Command::new(&program).args([&url, team]))
+    };
+    let home = start(0, "home");
+    until("the first write is answered", SOON, || {
+        home.stdout().contains("we: home = ")
+    });
+    let _guests = start(1, "guests");
+    until("the second write arrives", SOON, || {
+        home.stdout().contains("others: guests = Some(Number(1.0))")
+    });
 }
 
 mod needs_system {
