@@ -22,7 +22,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("segment", &["amf", "flv", "media", "model"]),
     ("remux", &["amf", "flv", "model", "segment"]),
     ("ledger", &["amf", "model"]),
-    ("recording", &["amf", "flv", "ledger", "media", "model", "segment"]),
+    ("recording", &["amf", "flv", "ledger", "media", "model", "remux", "segment"]),
     ("archive", &["model", "recording"]),
     ("consensus", &["model"]),
     ("member", &["consensus", "ledger", "model"]),
