@@ -92,7 +92,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         load.as_deref().unwrap_or("unknown"),
         "minutes",
         "MB",
-        "pieces",
+        "segments",
         "first ms",
         "play p50",
         "p95 ms",
@@ -213,7 +213,7 @@ async fn wait(flags: &Flags, seconds: u64, servers: &Servers) -> Result<(), Fail
         "{:>8} {:>6} {:>7} {:>10.1} {:>8.1} {:>7.1} {:>8.1} {:>7.1} {:>11.1} {:>8} {:>10}\n",
         seconds / 60,
         servers.film.bytes / 1_000_000,
-        servers.film.pieces,
+        servers.film.segments,
         millis(first.unwrap_or_default()),
         plays.millis(50),
         plays.millis(95),
@@ -378,7 +378,7 @@ mod tests {
         points.sort_by(f64::total_cmp);
         assert!(points[0] >= 0.0 && points[199] < 6_400.0);
         let nearest = points.windows(2).map(|pair| pair[1] - pair[0]);
-        // Pieces have 6 s.
+        // Segments have 6 s.
         assert!(nearest.fold(f64::MAX, f64::min) > 12.0);
     }
 

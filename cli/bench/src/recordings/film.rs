@@ -14,11 +14,11 @@ use crate::stream::{Due, Synthetic};
 pub(super) struct Film {
     folder: PathBuf,
     pub(super) bytes: u64,
-    pub(super) pieces: usize,
+    pub(super) segments: usize,
 }
 
 impl Film {
-    /// Writes a recording of this length, as the pieces of the stream `live/NAME`.
+    /// Writes a recording of this length, as the segments of the stream `live/NAME`.
     pub(super) fn write(
         recordings: &Path,
         name: &str,
@@ -30,7 +30,7 @@ impl Film {
         let mut film = Self {
             folder,
             bytes: 0,
-            pieces: 0,
+            segments: 0,
         };
         let began_ms = crate::wall_micros() / 1_000 - seconds * 1_000;
         let mut importer = Importer::new(began_ms);
@@ -55,14 +55,14 @@ impl Film {
         }
     }
 
-    fn store(&mut self, pieces: impl IntoIterator<Item = Finished>) -> io::Result<()> {
-        for Finished { piece, data } in pieces {
-            let mut file = File::create(self.folder.join(piece.to_string()))?;
+    fn store(&mut self, segments: impl IntoIterator<Item = Finished>) -> io::Result<()> {
+        for Finished { segment, data } in segments {
+            let mut file = File::create(self.folder.join(segment.to_string()))?;
             file.write_all(&data.concat())?;
             // Only what is on the disk can be forgotten.
             file.sync_data()?;
-            self.bytes += piece.bytes;
-            self.pieces += 1;
+            self.bytes += segment.bytes;
+            self.segments += 1;
         }
         Ok(())
     }

@@ -81,18 +81,18 @@ fn export(sessions: &[&[Tag]], (format, is_planned): (Format, bool)) -> Exported
     }
     stored
         .iter_mut()
-        .for_each(|it| it.piece.mode = RecordMode::Append);
-    let content = |piece: &recording::Piece| {
-        let stored = stored.iter().find(|it| it.piece == *piece).unwrap();
-        Content::read(piece, BytesMut::from(&stored.data.concat()[..])).unwrap()
+        .for_each(|it| it.segment.mode = RecordMode::Append);
+    let content = |segment: &recording::Segment| {
+        let stored = stored.iter().find(|it| it.segment == *segment).unwrap();
+        Content::read(segment, BytesMut::from(&stored.data.concat()[..])).unwrap()
     };
-    let timeline = Timeline::new(stored.iter().map(|it| it.piece));
+    let timeline = Timeline::new(stored.iter().map(|it| it.segment));
     let (mut exporter, mut plan) = (Exporter::new(format), Plan::new(format));
     for (index, entry) in timeline.entries().iter().enumerate() {
         match is_planned {
-            false => exporter.push(entry, &content(&entry.piece)),
+            false => exporter.push(entry, &content(&entry.segment)),
             true if plan.needs(timeline.entries(), index) => {
-                plan.push(entry, &content(&entry.piece));
+                plan.push(entry, &content(&entry.segment));
             }
             true => plan.skip(entry),
         }
@@ -106,7 +106,7 @@ fn export(sessions: &[&[Tag]], (format, is_planned): (Format, bool)) -> Exported
     let paths = export.files.iter().zip(1..).map(|(file, number)| {
         let mut bytes = file.head.to_vec();
         for reel in &file.reels {
-            let body = file.body(reel, &content(&reel.entry.piece)).unwrap();
+            let body = file.body(reel, &content(&reel.entry.segment)).unwrap();
             assert_eq!(body.unforeseen, 0);
             bytes.extend(body.parts.concat());
         }

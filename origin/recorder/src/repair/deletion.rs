@@ -47,7 +47,7 @@ impl Repair {
         let gathered =
             tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
         let gathered = gathered.ok().and_then(Result::ok);
-        let segments = || gathered.iter().flat_map(Listing::segments);
+        let stored = || gathered.iter().flat_map(Listing::segments);
         let is_all = gathered.as_ref().is_some_and(Listing::has_all_folders);
         if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
             let why = "the object store does not answer, and may have this recording: try again";
@@ -83,7 +83,7 @@ impl Repair {
             if segments > 0 || !is_all {
                 let open = open.filter(|open| Some(open.epoch) == row.live);
                 let open = open.map_or(0..0, |open| open.first..open.next);
-                row.catalog.adopt(segments(), false);
+                row.catalog.adopt(stored(), false);
                 row.catalog.delete(row.live, open, node::clock::now_ms());
             }
             settings::broadcast::note_erased(draft, key, row.live, node::clock::now_ms());

@@ -233,7 +233,7 @@ pub(super) fn object(version: u32, slots: usize, clients: usize) -> Value {
 
 /// `getRecordedStreamStats`.
 pub(super) fn recording(timeline: &Timeline) -> Option<Value> {
-    let last = timeline.entries().last()?.piece;
+    let last = timeline.entries().last()?.segment;
     let known = [
         ("size", count(timeline.bytes())),
         ("length", count(timeline.duration_ms() / 1000)),

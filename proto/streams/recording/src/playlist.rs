@@ -18,7 +18,7 @@ impl Timeline {
     /// this call, the timeline is that of a VOD file.
     #[must_use]
     pub fn numbered(mut self, catalog: &Catalog, keeps_all: bool) -> Self {
-        let (numbers, segments) = (&catalog.recording.numbers, self.segments());
+        let (numbers, segments) = (&catalog.recording.numbers, self.with_media());
         let first = numbers.of_first(&segments);
         self.head = Some(Head {
             first,
@@ -60,7 +60,7 @@ impl Timeline {
     }
 
     /// The segments of the playlist.
-    fn segments(&self) -> Vec<Entry> {
+    fn with_media(&self) -> Vec<Entry> {
         let entries = self.entries().iter().copied();
         entries.filter(|it| it.segment.has_media()).collect()
     }
@@ -85,7 +85,7 @@ impl Catalog {
     /// Numbers the segments that were stored while the log could not be written. `segments` has those of all stores that answer;
     /// `is_all` is as for [`Self::adopt`].
     pub fn renumber(&mut self, segments: impl Into<Outline>, is_all: bool) {
-        let segments = segments.into().timeline(self).segments();
+        let segments = segments.into().timeline(self).with_media();
         self.recording.numbers.catch_up(&segments, is_all);
     }
 }

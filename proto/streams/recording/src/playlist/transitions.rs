@@ -87,7 +87,7 @@ impl World {
 
     /// Removes all but the newest segments, as retention does.
     fn keep(&mut self, count: usize) {
-        let played = Timeline::of(&self.catalog, self.stored.clone()).segments();
+        let played = Timeline::of(&self.catalog, self.stored.clone()).with_media();
         if let Some(oldest) = played.len().checked_sub(count).map(|index| played[index]) {
             self.stored
                 .retain(|segment| segment.wall_ms >= oldest.segment.wall_ms);

@@ -1,6 +1,6 @@
 //! FLV files: everything is read once, to find the frames. Damaged parts are left out.
 
-use ::flv::file::{Repairer, Segment as Part, Tag};
+use ::flv::file::{Piece as Part, Repairer, Tag};
 use ::flv::frame;
 use bytes::BytesMut;
 use media::limits::FRAME_PAYLOAD_MAX;
