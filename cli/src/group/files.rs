@@ -116,7 +116,7 @@ impl Shared {
 
     /// The hash of the whole: that of all hashes.
     fn hash(&self) -> String {
-        hex(&Sha256::digest(&self.hashes))
+        hex::encode(Sha256::digest(&self.hashes))
     }
 
     fn list(&self, list: u64) -> Vec<u8> {
@@ -165,10 +165,6 @@ impl Shared {
         }
         Ok(())
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn check_files(spec: &GroupSpec) -> Result<(), Failure> {

@@ -177,7 +177,7 @@ impl Renewer {
         let key = certificate.authority_key()?;
         Some(CertificateIdentifier::new(
             key.into(),
-            certificate.serial.into(),
+            certificate.serial().into(),
         ))
     }
 

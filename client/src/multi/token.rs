@@ -4,7 +4,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+
 use crate::Target;
+
+/// All characters but the unreserved ones of RFC 3986.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'.')
+    .remove(b'_')
+    .remove(b'~');
 
 /// How long before its token expires a connection is replaced.
 const MARGIN: Duration = Duration::from_secs(2);
@@ -59,16 +70,7 @@ impl TokenSource {
 
 /// The claim `exp` of a JSON Web Token. A wrong result costs only a reconnect, so this does not parse the JSON.
 fn expiry(token: &str) -> Option<Duration> {
-    const DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-    let (mut claims, mut bits, mut count) = (Vec::new(), 0_usize, 0);
-    for digit in token.split('.').nth(1)?.bytes() {
-        bits = (bits & 0xff) << 6 | DIGITS.iter().position(|it| *it == digit)?;
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            claims.push(u8::try_from(bits >> count & 0xff).ok()?);
-        }
-    }
+    let claims = URL_SAFE_NO_PAD.decode(token.split('.').nth(1)?).ok()?;
     let (_, rest) = std::str::from_utf8(&claims).ok()?.split_once("\"exp\"")?;
     let rest = rest.trim_start().strip_prefix(':')?.trim_start();
     let seconds = rest.split(|it: char| !it.is_ascii_digit()).next()?;
@@ -84,12 +86,7 @@ fn with_token(app: &str, token: &str) -> String {
         }
     }
     app.push_str("token=");
-    for byte in token.bytes() {
-        match byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            true => app.push(byte.into()),
-            false => app.push_str(&format!("%{byte:02X}")),
-        }
-    }
+    app.extend(utf8_percent_encode(token, ESCAPED));
     app
 }
 

@@ -15,7 +15,7 @@ pub struct NotAPeerId;
 
 impl fmt::Display for PeerId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -29,19 +29,9 @@ impl FromStr for PeerId {
     type Err = NotAPeerId;
 
     fn from_str(text: &str) -> Result<Self, NotAPeerId> {
-        let mut id = [0; 32];
-        if text.len() != 2 * id.len() || !text.is_ascii() {
-            return Err(NotAPeerId);
-        }
-        for (byte, at) in id.iter_mut().zip((0..text.len()).step_by(2)) {
-            let digits = text.get(at..at + 2).unwrap_or_default();
-            // from_str_radix would accept a sign.
-            if !digits.bytes().all(|digit| digit.is_ascii_hexdigit()) {
-                return Err(NotAPeerId);
-            }
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| NotAPeerId)?;
-        }
-        Ok(Self(id))
+        hex::FromHex::from_hex(text)
+            .map(Self)
+            .map_err(|_| NotAPeerId)
     }
 }
 

@@ -247,9 +247,9 @@ fn base64(text: &[u8]) -> Vec<u8> {
 /// Decodes hexadecimal digits, which may be separated. The result is empty for other text.
 fn hex(text: &[u8]) -> Vec<u8> {
     let digits = text.strip_prefix(b"0x").unwrap_or(text).iter();
-    let digits = digits.filter(|byte| !b": ".contains(byte));
-    let digit = |byte: &u8| u8::try_from(char::from(*byte).to_digit(16)?).ok();
-    let digits: Vec<u8> = digits.map(digit).collect::<Option<_>>().unwrap_or_default();
-    let pairs = digits.chunks_exact(2);
-    pairs.map(|pair| pair[0] << 4 | pair[1]).collect()
+    let digits: Vec<u8> = digits
+        .copied()
+        .filter(|byte| !b": ".contains(byte))
+        .collect();
+    hex::decode(&digits[..digits.len() / 2 * 2]).unwrap_or_default()
 }

@@ -164,8 +164,7 @@ pub(super) async fn patch(sender: Sender, body: Body) -> Response {
 
 /// The end of a session's ID. It tells an ICE restart, which has another user name, from further candidates.
 fn tag(ice_user: &str) -> String {
-    let [a, b, c, ..] = access::issued::hash(ice_user);
-    format!("{a:02x}{b:02x}{c:02x}")
+    hex::encode(&access::issued::hash(ice_user)[..3])
 }
 
 async fn text_of(body: Body) -> Result<String, Rejection> {

@@ -401,12 +401,24 @@ fn sizes_are_written_as_they_are_read() {
         ("64KiB", 65536),
         ("4MiB", 4 << 20),
         ("3GiB", 3 << 30),
+        ("2TiB", 2 << 40),
     ] {
         assert_eq!(parse_bytes(text), Some(bytes), "{text}");
         assert_eq!(format_bytes(bytes), text);
     }
-    assert_eq!(parse_bytes("5MB"), Some(5_000_000));
-    for bad in ["", "MiB", "-1", "1.5MiB", "4 MiBs", "99999999999GiB"] {
+    for (text, bytes) in [
+        ("7B", 7),
+        ("3kB", 3_000),
+        ("3KB", 3_000),
+        ("5 MB ", 5_000_000),
+        ("1.5MiB", 3 << 19),
+        ("1.5GB", 1_500_000_000),
+        ("2TB", 2_000_000_000_000),
+        ("18446744073709551615", u64::MAX),
+    ] {
+        assert_eq!(parse_bytes(text), Some(bytes), "{text}");
+    }
+    for bad in ["", "MiB", "-1", "4 MiBs", "99999999999GiB"] {
         assert_eq!(parse_bytes(bad), None, "{bad}");
     }
 }

@@ -10,24 +10,11 @@ const EXPECTED_DURATION_OR_OFF: &str =
     "a duration with a unit, such as 250ms, 5s, 2m or 1h, or off";
 const EXPECTED_BYTES: &str = "a size such as 65536, 256KiB, 4MiB or 1GB";
 
-/// Reads `250ms`, `5s`, `1.5s`, `2m`, `1h`, `3d`, and `0`, which needs no unit.
+/// Reads `250ms`, `5s`, `1.5s`, `2m`, `1h 30m`, `3d`, and `0`, which needs no unit.
 pub fn parse_duration(text: &str) -> Option<Duration> {
-    let (number, unit) = split_unit(text)?;
-    let seconds = match unit {
-        "us" => 1e-6,
-        "ms" => 1e-3,
-        "s" => 1.0,
-        "m" | "min" => 60.0,
-        "h" => 3600.0,
-        "d" => 86400.0,
-        "" if number == 0.0 => 1.0,
-        _ => return None,
-    };
-    // A tenth of a microsecond is beyond what any timer here resolves, so the rounding of the
-    // binary fraction is removed.
-    let exact = Duration::try_from_secs_f64(number * seconds).ok()?;
-    let micros = u64::try_from(exact.as_nanos().saturating_add(500) / 1000).ok()?;
-    Some(Duration::from_micros(micros))
+    // Timers resolve nothing finer than a microsecond. The bound keeps a sum with an `Instant` from overflowing.
+    let micros = humantime::parse_duration(text).ok()?.as_micros();
+    Some(Duration::from_micros(micros.try_into().ok()?))
 }
 
 /// Writes a duration so that [`parse_duration`] reads the same one.
@@ -51,29 +38,19 @@ pub fn format_duration(duration: Duration) -> String {
         )
 }
 
-/// Reads `65536`, `256KiB`, `4MiB`, `1GB`. `KiB` is 1024 bytes, `KB` (or `kB`) 1000.
+/// Reads `65536`, `256KiB`, `1.5GB`, `2TiB`. `KiB` is 1024 bytes, `KB` (or `kB`) 1000.
 pub fn parse_bytes(text: &str) -> Option<u64> {
-    let split = text
-        .find(|c: char| !c.is_ascii_digit())
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    let number: u64 = number.parse().ok()?;
-    let scale: u64 = match unit.trim() {
-        "" | "B" => 1,
-        "KiB" => 1 << 10,
-        "MiB" => 1 << 20,
-        "GiB" => 1 << 30,
-        "KB" | "kB" => 1_000,
-        "MB" => 1_000_000,
-        "GB" => 1_000_000_000,
-        _ => return None,
-    };
-    number.checked_mul(scale)
+    parse_size::parse_size(text.trim()).ok()
 }
 
 /// Writes a size so that [`parse_bytes`] reads the same one.
 pub fn format_bytes(bytes: u64) -> String {
-    let units: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    let units: [(u64, &str); 4] = [
+        (1 << 40, "TiB"),
+        (1 << 30, "GiB"),
+        (1 << 20, "MiB"),
+        (1 << 10, "KiB"),
+    ];
     units
         .iter()
         .find(|(size, _)| bytes != 0 && bytes.is_multiple_of(*size))
@@ -81,14 +58,6 @@ pub fn format_bytes(bytes: u64) -> String {
             || bytes.to_string(),
             |(size, unit)| format!("{}{unit}", bytes / size),
         )
-}
-
-fn split_unit(text: &str) -> Option<(f64, &str)> {
-    let split = text
-        .find(|c: char| !c.is_ascii_digit() && c != '.')
-        .unwrap_or(text.len());
-    let (number, unit) = text.split_at(split);
-    Some((number.parse().ok()?, unit.trim()))
 }
 
 /// `#[serde(with = "node::config::duration")]` for a `Duration` written as `5s`.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use model::certificate::Certificate;
 use parking_lot::{Mutex, RwLock};
 use problems::renewal::Validity;
 use problems::{Code, Inspection};
@@ -16,7 +17,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls::{CertificateError, SignatureScheme};
 use tokio::task::JoinHandle;
-use webpki::{EndEntityCert, KeyUsage};
+use webpki::EndEntityCert;
 
 use super::{Error, Files, Reload, Reloaded, certificates, provider, read, sections};
 use crate::pem::{self, Section};
@@ -355,51 +356,35 @@ fn in_order(mut chain: Vec<CertificateDer<'static>>, own: usize) -> Vec<Certific
     ordered
 }
 
-/// The validity period of a certificate. webpki names it only in its errors.
+/// The validity period of a pair's own certificate.
 pub(super) fn validity(pair: &CertifiedKey) -> Option<Validity> {
-    let cert = EndEntityCert::try_from(pair.cert.first()?).ok()?;
-    let refusal_at = |seconds| {
-        let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        let verified =
-            cert.verify_for_usage(&[], &[], &[], time, KeyUsage::server_auth(), None, None);
-        verified.err()
-    };
-    let webpki::Error::CertExpired { not_after, .. } = refusal_at(u64::MAX)? else {
-        return None;
-    };
-    let not_before = match refusal_at(0) {
-        Some(webpki::Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
-        Some(_) | None => 0,
-    };
+    let (not_before, not_after) = Certificate::parse(pair.cert.first()?)?
+        .validity()
+        .into_inner();
     Some(Validity {
         not_before,
-        not_after: not_after.as_secs(),
+        not_after,
     })
 }
 
 /// Describes a certificate that is expired or not yet valid.
 fn valid_today(pair: &CertifiedKey, files: &Files) -> Result<(), Error> {
-    let Some(Ok(cert)) = pair.cert.first().map(EndEntityCert::try_from) else {
+    let Some(valid) = validity(pair) else {
         return Ok(());
     };
-    // webpki checks the dates before it needs roots.
-    let now = UnixTime::now();
-    let usage = KeyUsage::server_auth();
+    let now = UnixTime::now().as_secs();
     let path = files.cert.clone();
-    let apart = |from: UnixTime, to: UnixTime| {
-        let seconds = to.as_secs().saturating_sub(from.as_secs());
+    let rounded = |seconds: u64| {
         let unit = if seconds < 3600 { 60 } else { 3600 };
         Duration::from_secs(seconds - seconds % unit)
     };
-    match cert.verify_for_usage(&[], &[], &[], now, usage, None, None) {
-        Err(webpki::Error::CertExpired { not_after, .. }) => Err(Error::Expired {
-            path,
-            since: apart(not_after, now),
-        }),
-        Err(webpki::Error::CertNotValidYet { not_before, .. }) => Err(Error::NotYetValid {
-            path,
-            until: apart(now, not_before),
-        }),
-        Ok(_) | Err(_) => Ok(()),
+    if now < valid.not_before {
+        let until = rounded(valid.not_before - now);
+        Err(Error::NotYetValid { path, until })
+    } else if now > valid.not_after {
+        let since = rounded(now - valid.not_after);
+        Err(Error::Expired { path, since })
+    } else {
+        Ok(())
     }
 }

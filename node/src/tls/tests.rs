@@ -515,6 +515,6 @@ fn a_certificate_has_the_identifier_of_rfc_9773() {
         .self_signed(&rcgen::KeyPair::generate().unwrap())
         .unwrap();
     let read = Certificate::parse(made.der()).unwrap();
-    assert_eq!(read.serial, b"\0\x87\x65\x43\x21");
-    assert_eq!(read.authority_key(), Some(&b"key"[..]));
+    assert_eq!(read.serial(), b"\0\x87\x65\x43\x21");
+    assert_eq!(read.authority_key(), Some(b"key".to_vec()));
 }

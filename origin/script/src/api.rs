@@ -305,11 +305,7 @@ impl Api {
                 let digits = (0_u8..4).map(|part| format!("{:016x}", keys.hash_one(part)));
                 digits.collect::<String>().into_js(&ctx)
             }
-            "sha256" => {
-                let digest = Sha256::digest(unpacked(&args.text()));
-                let digits = digest.iter().map(|byte| format!("{byte:02x}"));
-                digits.collect::<String>().into_js(&ctx)
-            }
+            "sha256" => hex::encode(Sha256::digest(unpacked(&args.text()))).into_js(&ctx),
             "copy" => self.show(&ctx, &args.value()?),
             "matches" => crate::pattern::names_object(&args.text(), &args.text()).into_js(&ctx),
             "amfWrite" => {

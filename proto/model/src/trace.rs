@@ -84,20 +84,9 @@ impl fmt::Debug for SpanPlace {
 
 /// Lower-case hexadecimal digits, as specified.
 fn number<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
-    let digit = |byte: u8| match byte {
-        b'0'..=b'9' => Some(byte - b'0'),
-        b'a'..=b'f' => Some(byte - b'a' + 10),
-        _ => None,
-    };
-    let (pairs, rest) = digits.as_chunks::<2>();
-    if pairs.len() != N || !rest.is_empty() {
-        return None;
-    }
     let mut number = [0; N];
-    for (byte, [high, low]) in number.iter_mut().zip(pairs) {
-        *byte = digit(*high)? << 4 | digit(*low)?;
-    }
-    Some(number)
+    hex::decode_to_slice(digits, &mut number).ok()?;
+    (!digits.iter().any(u8::is_ascii_uppercase)).then_some(number)
 }
 
 /// How far another machine's clock may be ahead. A later time comes from a broken clock or an

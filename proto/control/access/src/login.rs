@@ -171,10 +171,7 @@ fn md5(parts: &[&str]) -> [u8; 16] {
 }
 
 fn hex(parts: &[&str]) -> String {
-    md5(parts)
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    hex::encode(md5(parts))
 }
 
 #[cfg(test)]

@@ -3,7 +3,6 @@
 //! A viewer exchanges a link or a token for a pass, and puts the pass into the path of each request. A pass is the time of its
 //! window and a signature. All edges make the same passes, because they have the channel's secret.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
@@ -58,11 +57,8 @@ fn of_window(secret: &Hash, window: u64) -> String {
         unreachable!("HMAC takes a key of any length");
     };
     let signature = mac.chain_update(window.to_be_bytes()).finalize();
-    let mut pass = format!("{window}-");
-    for byte in &signature.into_bytes()[..SIGNATURE_LEN] {
-        let _ = write!(pass, "{byte:02x}");
-    }
-    pass
+    let signature = hex::encode(&signature.into_bytes()[..SIGNATURE_LEN]);
+    format!("{window}-{signature}")
 }
 
 #[cfg(test)]

@@ -97,10 +97,9 @@ pub struct AtOnce {
 impl AtOnce {
     pub(crate) fn new(most: u32, kind: &str, value: &str) -> Self {
         let what = issued::hash(&format!("{kind} {value}"));
-        let what = what.iter().take(10);
         Self {
             most,
-            what: what.map(|byte| format!("{byte:02x}")).collect(),
+            what: hex::encode(&what[..10]),
         }
     }
 }

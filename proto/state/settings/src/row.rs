@@ -31,7 +31,7 @@ pub struct SecretHash(pub Hash);
 impl SecretHash {
     /// The first eight bytes in hexadecimal digits.
     pub(crate) fn short(self) -> String {
-        self.0[..8].iter().map(|it| format!("{it:02x}")).collect()
+        hex::encode(&self.0[..8])
     }
 }
 

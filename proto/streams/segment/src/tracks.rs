@@ -40,14 +40,13 @@ impl Tracks {
             true => (transport::tables(video.as_ref()), "ts"),
             false => (fragment::init(&tracks)?, "mp4"),
         };
-        let hash = Sha256::digest(&init);
-        let hash = hash.iter().take(6).map(|byte| format!("{byte:02x}"));
+        let hash = hex::encode(&Sha256::digest(&init)[..6]);
         Some(Self {
             each,
             numbers,
             is_transport,
             init: init.into(),
-            name: format!("init-{}.{ending}", hash.collect::<String>()),
+            name: format!("init-{hash}.{ending}"),
         })
     }
 

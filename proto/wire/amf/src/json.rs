@@ -41,10 +41,7 @@ pub fn show(value: &Value) -> Json {
             }
             shown
         }
-        Value::ByteArray(bytes) => {
-            let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "$bytes": hex })
-        }
+        Value::ByteArray(bytes) => json!({ "$bytes": hex::encode(bytes) }),
         Value::Vector(vector) => match vector.as_ref() {
             Vector::Int(values, _) => Json::from(values.clone()),
             Vector::Uint(values, _) => Json::from(values.clone()),

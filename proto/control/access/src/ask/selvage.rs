@@ -1,6 +1,5 @@
 //! One JSON object, for back ends that are written for this server.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
 use hmac::Hmac;
@@ -49,11 +48,7 @@ pub(super) fn request(asked: &Question, about: About) -> Body {
 /// HMAC-SHA256 in hexadecimal digits.
 pub(super) fn signature(secret: &[u8], text: &str) -> (&'static str, String) {
     let mac = mac::<Hmac<Sha256>>(secret, text);
-    let digits = mac.iter().fold(String::new(), |mut digits, byte| {
-        let _ = write!(digits, "{byte:02x}");
-        digits
-    });
-    ("x-selvage-signature", digits)
+    ("x-selvage-signature", hex::encode(mac))
 }
 
 pub(super) fn answer(code: u16, body: &[u8]) -> Answer {

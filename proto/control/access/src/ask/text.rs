@@ -6,26 +6,11 @@ use serde_json::Value;
 
 /// Reads seconds, or a text such as `90s`, `5m` or `1h`.
 pub(super) fn duration(value: &Value) -> Option<Duration> {
-    let seconds = match value {
-        Value::Number(seconds) => seconds.as_f64()?,
-        Value::String(text) => {
-            let text = text.trim();
-            let digits = |c: char| c.is_ascii_digit() || c == '.';
-            let unit = text.trim_start_matches(digits);
-            let number: f64 = text.strip_suffix(unit)?.parse().ok()?;
-            number
-                * match unit.trim_start() {
-                    "ms" => 1e-3,
-                    "s" => 1.0,
-                    "m" | "min" => 60.0,
-                    "h" => 3600.0,
-                    "d" => 86400.0,
-                    _ => return None,
-                }
-        }
-        Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => return None,
-    };
-    Duration::try_from_secs_f64(seconds).ok()
+    match value {
+        Value::Number(seconds) => Duration::try_from_secs_f64(seconds.as_f64()?).ok(),
+        Value::String(text) => humantime::parse_duration(text).ok(),
+        Value::Null | Value::Bool(_) | Value::Array(_) | Value::Object(_) => None,
+    }
 }
 
 #[cfg(test)]

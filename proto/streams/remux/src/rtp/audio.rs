@@ -41,7 +41,7 @@ impl Audio {
             ("pcmu", 8_000, 1) => (Codec::Ulaw, None, None),
             ("opus", ..) => (Codec::Opus, audio::opus_head(2), None),
             ("mpeg4-generic", ..) => {
-                let config = unhex(format.parameter("config")?)?;
+                let config = hex::decode(format.parameter("config")?).ok()?;
                 let layout = Layout::of(format, &config)?;
                 (Codec::Aac, Some(config), Some(layout))
             }
@@ -143,9 +143,4 @@ impl Layout {
 fn without_adts(frame: &[u8]) -> &[u8] {
     let raw = Adts::read(frame).and_then(|header| frame.get(header.header_len..));
     raw.unwrap_or(frame)
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    let byte = |at: usize| u8::from_str_radix(text.get(at..at + 2)?, 16).ok();
-    (0..text.len()).step_by(2).map(byte).collect()
 }

@@ -1,6 +1,5 @@
 //! The text of groupspecs.
 
-use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr};
 
 use rtmfp::option::{Opt, OptionList};
@@ -93,10 +92,7 @@ fn push(text: &mut String, kind: u64, value: &[u8]) {
     let mut buffer = vec![0; option.wire_len()];
     let mut out = Writer::new(&mut buffer);
     if option.write(&mut out).is_ok() {
-        for byte in out.written() {
-            // Writing to a string cannot fail.
-            let _ = write!(text, "{byte:02x}");
-        }
+        text.push_str(&hex::encode(out.written()));
     }
 }
 
@@ -105,7 +101,7 @@ pub(super) fn parse(text: &str) -> Result<GroupSpec, NotAGroupSpec> {
     if text.len() > SPEC_MAX {
         return Err(NotAGroupSpec::TooLong);
     }
-    let bytes = bytes_of(digits).ok_or(NotAGroupSpec::Digits)?;
+    let bytes = hex::decode(digits).map_err(|_| NotAGroupSpec::Digits)?;
     let mut reader = Reader::new(&bytes);
     let identity = OptionList::take_list(&mut reader).ok_or(NotAGroupSpec::Truncated)?;
     let hints = OptionList::parse_all(reader.rest()).ok_or(NotAGroupSpec::Truncated)?;
@@ -161,18 +157,6 @@ pub(super) fn parse(text: &str) -> Result<GroupSpec, NotAGroupSpec> {
         canonical: text.get(..marker).unwrap_or_default().to_owned(),
         specifier,
     })
-}
-
-fn bytes_of(digits: &str) -> Option<Vec<u8>> {
-    let digit = |digit: u8| {
-        let value = char::from(digit).to_digit(16)?;
-        u8::try_from(value).ok()
-    };
-    let (pairs, rest) = digits.as_bytes().as_chunks::<2>();
-    let bytes = pairs
-        .iter()
-        .map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?));
-    rest.is_empty().then(|| bytes.collect())?
 }
 
 fn password(value: &[u8]) -> Option<Password> {

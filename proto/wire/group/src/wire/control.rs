@@ -118,16 +118,7 @@ impl Hello {
 }
 
 fn read_group(text: &[u8]) -> Option<GroupId> {
-    let digit = |digit: u8| u8::try_from(char::from(digit).to_digit(16)?).ok();
-    let mut id = [0; 32];
-    let (pairs, rest) = text.as_chunks::<2>();
-    if pairs.len() != id.len() || !rest.is_empty() {
-        return None;
-    }
-    for (byte, [high, low]) in id.iter_mut().zip(pairs) {
-        *byte = digit(*high)? << 4 | digit(*low)?;
-    }
-    Some(GroupId(id))
+    hex::FromHex::from_hex(text).ok().map(GroupId)
 }
 
 /// Reads a fingerprint from an endpoint discriminator.
