@@ -63,7 +63,9 @@ fn parse(file: Vec<u8>, at: &dyn Fn() -> String) -> Result<Roots, Error> {
         pinned.push(certificate);
         return Ok(Roots { store, pinned });
     }
-    for certificate in CertificateDer::pem_slice_iter(&plain(file)) {
+    // Windows writes UTF-16 with a byte-order mark.
+    let (text, ..) = encoding_rs::UTF_8.decode(&file);
+    for certificate in CertificateDer::pem_slice_iter(text.as_bytes()) {
         // The parser's error repeats the line, which is a key if this is the wrong file.
         let certificate = certificate.map_err(|_| Error::TlsSetup {
             what: format!("{} is not sound PEM", at()),
@@ -83,21 +85,6 @@ fn parse(file: Vec<u8>, at: &dyn Fn() -> String) -> Result<Roots, Error> {
 
 /// The first byte of a certificate in DER.
 const SEQUENCE: u8 = 0x30;
-
-/// The text as UTF-8 without a byte-order mark. Windows writes UTF-16.
-fn plain(file: Vec<u8>) -> Vec<u8> {
-    let wide = |unit: fn([u8; 2]) -> u16| {
-        let units = file.as_chunks().0.iter().copied().map(unit).skip(1);
-        let text = char::decode_utf16(units).map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER));
-        text.collect::<String>().into_bytes()
-    };
-    match file.as_slice() {
-        [0xff, 0xfe, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => rest.to_vec(),
-        _ => file,
-    }
-}
 
 fn setup(what: &str, source: impl std::error::Error + Send + Sync + 'static) -> Error {
     Error::TlsSetup {

@@ -50,6 +50,9 @@ pub enum Flaw {
          `openssl pkcs12 -nodes`"
     )]
     Binary,
+    /// No section was found, and the file has NULs.
+    #[error("it is not UTF-8; save the file as UTF-8")]
+    NotText,
     /// A value of a Kubernetes secret that was not decoded.
     #[error("it is PEM in base 64; decode it with `base64 -d`")]
     Encoded,
@@ -86,8 +89,7 @@ pub(crate) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
         return Err(Flaw::Binary);
     }
     // Comments may be in any encoding.
-    let text = crate::text::unmarked(file.to_vec());
-    let text = String::from_utf8_lossy(&text);
+    let (text, ..) = encoding_rs::UTF_8.decode(file);
     let mut found = Vec::new();
     let mut rest = &*text;
     while let Some((_, begun)) = rest.split_once(BEGIN) {
@@ -104,6 +106,9 @@ pub(crate) fn sections(file: &[u8]) -> Result<Vec<Section>, Flaw> {
     }
     if found.is_empty() && text.trim_start().starts_with(ENCODED) {
         return Err(Flaw::Encoded);
+    }
+    if found.is_empty() && text.contains('\0') {
+        return Err(Flaw::NotText);
     }
     if found.is_empty() && text.contains("BEGIN ") {
         return Err(Flaw::Begin);
@@ -267,6 +272,7 @@ mod tests {
             assert!(sections(text.as_bytes()) == Err(flaw), "{text}");
         }
         assert!(sections(&[0x30, 0x82, 1, 2]) == Err(Flaw::Binary));
+        assert!(sections(b"-\0-\0-\0-\0-\0B\0") == Err(Flaw::NotText));
         assert!(sections(b"").is_ok_and(|found| found.is_empty()));
     }
 }

@@ -1,10 +1,12 @@
-//! Reads text files as editors save them: with a byte-order mark, in UTF-16, with any line ends.
+//! Reads text files as editors save them: in UTF-8 or, with a byte-order mark, in UTF-16, and with any line ends.
 //!
 //! Errors name the line and never quote it: these files contain secrets.
 
 use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::Duration;
+
+use encoding_rs::UTF_8;
 
 /// Reads a text file of at most `most` bytes.
 ///
@@ -25,7 +27,7 @@ pub fn read_from(source: impl io::Read, most: u64) -> io::Result<String> {
         let what = format!("it is larger than {most} bytes");
         return Err(io::Error::new(io::ErrorKind::InvalidData, what));
     }
-    decode(bytes).map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))
+    decode(&bytes).map_err(|what| io::Error::new(io::ErrorKind::InvalidData, what))
 }
 
 /// The text of a file without its byte-order mark and with the line ends that parsers expect, also
@@ -33,37 +35,23 @@ pub fn read_from(source: impl io::Read, most: u64) -> io::Result<String> {
 ///
 /// # Errors
 /// The line that is not UTF-8.
-fn decode(bytes: Vec<u8>) -> Result<String, String> {
-    let text = String::from_utf8(unmarked(bytes)).map_err(|error| {
-        let before = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-        let line = 1 + before.iter().filter(|&&byte| byte == b'\n').count();
-        format!("line {line} is not UTF-8; save the file as UTF-8")
-    })?;
-    Ok(match text.contains('\n') {
-        true => text,
-        false => text.replace('\r', "\n"),
-    })
-}
-
-/// The same bytes in UTF-8 and without a byte-order mark. An unrecognized encoding stays unchanged.
-pub(crate) fn unmarked(bytes: Vec<u8>) -> Vec<u8> {
-    let wide = |from: usize, unit: fn([u8; 2]) -> u16| {
-        let units = bytes[from..]
-            .chunks_exact(2)
-            .map(|two| unit([two[0], two[1]]));
-        let text: String = char::decode_utf16(units)
-            .map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER))
-            .collect();
-        text.into_bytes()
+fn decode(bytes: &[u8]) -> Result<String, String> {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    let text = if text.contains('\n') {
+        text.into_owned()
+    } else {
+        text.replace('\r', "\n")
     };
-    match bytes.as_slice() {
-        [0xef, 0xbb, 0xbf, ..] => bytes[3..].to_vec(),
-        [0xff, 0xfe, ..] => wide(2, u16::from_le_bytes),
-        [0xfe, 0xff, ..] => wide(2, u16::from_be_bytes),
-        // All these files begin with ASCII and contain no NUL.
-        [1..=255, 0, 1..=255, 0, ..] => wide(0, u16::from_le_bytes),
-        [0, 1..=255, 0, 1..=255, ..] => wide(0, u16::from_be_bytes),
-        _ => bytes,
+    // Malformed bytes have been replaced. UTF-16 without a mark is well-formed UTF-8, but has NULs.
+    let is_damaged = |line: &str| {
+        line.contains('\0') || is_malformed && line.contains(char::REPLACEMENT_CHARACTER)
+    };
+    match text.lines().position(is_damaged) {
+        Some(index) => Err(format!(
+            "line {} is not UTF-8; save the file as UTF-8",
+            index + 1
+        )),
+        None => Ok(text),
     }
 }
 
@@ -118,18 +106,18 @@ mod tests {
             ["\u{feff}", text].concat().into_bytes(),
             wide(&[0xff, 0xfe], u16::to_le_bytes),
             wide(&[0xfe, 0xff], u16::to_be_bytes),
-            wide(&[], u16::to_le_bytes),
-            wide(&[], u16::to_be_bytes),
         ] {
-            assert_eq!(decode(bytes).as_deref(), Ok(text));
+            assert_eq!(decode(&bytes).as_deref(), Ok(text));
         }
-        assert_eq!(decode(b"a\rb\r".into()).as_deref(), Ok("a\nb\n"));
+        assert_eq!(decode(b"a\rb\r").as_deref(), Ok("a\nb\n"));
     }
 
     #[test]
     fn what_is_no_text_is_named_by_its_line_alone() {
-        let latin = b"a = 1\nsecret = 'k\xe4se'\n".to_vec();
+        let latin = b"a = 1\nsecret = 'k\xe4se'\n";
         let why = "line 2 is not UTF-8; save the file as UTF-8";
         assert_eq!(decode(latin), Err(why.into()));
+        let unmarked_utf16 = b"k\0e\0y\0";
+        assert_eq!(decode(unmarked_utf16), Err(why.replace('2', "1")));
     }
 }

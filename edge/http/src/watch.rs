@@ -27,7 +27,7 @@ const LIBRARY_SCRIPT: &str = r#"<script src="/selvage/mpegts.js" defer></script>
 const TRANSLATIONS: &str = include_str!("../../web/watch/translations.js");
 
 /// Bytes of the file of `http.words`. Every page contains it.
-const WORDS_MAX: usize = 64 * 1024;
+const WORDS_MAX: u64 = 64 * 1024;
 
 /// The first segments of paths that never show a player, although a stream could have such a name.
 const RESERVED: [&str; 3] = ["selvage", "recordings", ".well-known"];
@@ -59,7 +59,7 @@ pub struct PageSettings {
 impl PageSettings {
     pub fn load(config: &Http) -> Result<Self, BadWords> {
         let read = |path: &Path| {
-            let text = std::fs::read_to_string(path).map_err(|why| why.to_string());
+            let text = node::text::read(path, WORDS_MAX).map_err(|why| why.to_string());
             let words = text.and_then(|text| check_words(&text));
             words.map(|it| escape(&it).into()).map_err(|why| BadWords {
                 path: path.to_owned(),
@@ -77,12 +77,8 @@ impl PageSettings {
 
 /// Returns the operator's words as compact JSON, with language tags in lower case.
 fn check_words(text: &str) -> Result<String, String> {
-    if text.len() > WORDS_MAX {
-        return Err(format!("the file has more than {WORDS_MAX} bytes"));
-    }
-    let given: BTreeMap<String, BTreeMap<String, String>> =
-        serde_json::from_str(text.trim_start_matches('\u{feff}'))
-            .map_err(|why| format!(r#"expected {{"LANGUAGE": {{"WORD": "TEXT"}}}}: {why}"#))?;
+    let given: BTreeMap<String, BTreeMap<String, String>> = serde_json::from_str(text)
+        .map_err(|why| format!(r#"expected {{"LANGUAGE": {{"WORD": "TEXT"}}}}: {why}"#))?;
     let english = TRANSLATIONS.lines().take_while(|line| *line != "};");
     let known: Vec<_> = english
         .filter_map(|line| Some(line.strip_prefix("  ")?.split_once(':')?.0))
@@ -254,18 +250,33 @@ mod tests {
 
     #[test]
     fn own_words_name_a_language_and_words_of_the_page() {
-        let checked = check_words("\u{feff}{\"pt-BR\": {\"live\": \"<\\\"a\", \"watch\": \"b\"}}");
+        let checked = check_words("{\"pt-BR\": {\"live\": \"<\\\"a\", \"watch\": \"b\"}}");
         assert_eq!(checked.unwrap(), r#"{"pt-br":{"live":"<\"a","watch":"b"}}"#);
-        let long = format!(r#"{{"sv": {{"live": "{}"}}}}"#, "a".repeat(WORDS_MAX));
         for (text, why) in [
             (r#"{"live": "Direkt"}"#, "expected {\"LANGUAGE\""),
             (r#"{"pt_BR": {}}"#, "not a language tag"),
             (r#"{"sv": {"lve": "a"}}"#, "it has live, notLive, "),
-            (&long, "more than 65536 bytes"),
         ] {
             let refusal = check_words(text).unwrap_err();
             assert!(refusal.contains(why), "{refusal}");
         }
+    }
+
+    #[test]
+    fn a_file_of_words_may_have_a_byte_order_mark_and_has_a_limit() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let load = |word: &str| {
+            let text = format!("\u{feff}{{\"sv\": {{\"live\": \"{word}\"}}}}");
+            std::fs::write(&file, text).unwrap();
+            let config = Http {
+                words: Some(file.path().into()),
+                ..Http::default()
+            };
+            PageSettings::load(&config).err().map(|bad| bad.why)
+        };
+        assert_eq!(load("Direkt"), None);
+        let refusal = load(&"a".repeat(1 << 16)).unwrap();
+        assert!(refusal.contains("larger than 65536 bytes"), "{refusal}");
     }
 
     #[test]

@@ -452,9 +452,9 @@ fn a_variable_with_nothing_in_it_counts_as_not_set() {
 fn a_file_is_read_as_editors_save_it() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("edge.toml");
-    let text = "node = 'edge-7'\r\ngrace = '1s'\r\n";
+    let text = "\u{feff}node = 'edge-7'\r\ngrace = '1s'\r\n";
     let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
-    for bytes in [["\u{feff}", text].concat().into_bytes(), wide] {
+    for bytes in [text.into(), wide] {
         std::fs::write(&path, bytes).unwrap();
         let loaded = Sources::new().file(&path).load::<Config>().unwrap();
         assert_eq!(loaded.value.node, "edge-7");

@@ -216,7 +216,11 @@ impl Scripts {
         if bytes.len() > SOURCE_MAX {
             return Err(failure(&format!("it is larger than {SOURCE_MAX} bytes")));
         }
-        Ok(dialect::modernize(&source::decode(bytes)))
+        let text = source::decode(bytes);
+        if text.contains('\0') {
+            return Err(failure(source::HAS_NUL));
+        }
+        Ok(dialect::modernize(&text))
     }
 }
 

@@ -45,6 +45,7 @@ impl Settings {
         let mut reader = Reader::from_str(&text);
         let mut settings = Self::default();
         let (why, is_fatal) = match settings.read_all(&text, &mut reader) {
+            _ if text.contains('\0') => (source::HAS_NUL.to_owned(), true),
             Ok(None) => return Ok(settings),
             Ok(Some(name)) => (format!("{name} is turned on, and Selvage lacks it"), true),
             Err(why) => {
@@ -223,7 +224,10 @@ mod tests {
 
     fn read(inner: &str) -> Result<Settings, String> {
         let text = format!("<?xml version='1.0'?>\n<Application>\n{inner}</Application>");
-        let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let units = std::iter::once(0xfeff).chain(text.encode_utf16());
+        let wide: Vec<u8> = units.flat_map(u16::to_le_bytes).collect();
+        let unmarked = Settings::read(&wide[2..]).unwrap_err();
+        assert_eq!(unmarked.message, source::HAS_NUL);
         assert_eq!(Settings::read(&wide), Settings::read(text.as_bytes()));
         Settings::read(&wide).map_err(|failure| failure.to_string())
     }
