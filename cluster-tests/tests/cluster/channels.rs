@@ -35,9 +35,9 @@ pub(crate) fn png_of(bytes: usize) -> Vec<u8> {
     let file = std::fs::read(poster_file("png")).unwrap();
     let (start, end) = file.split_at(file.len() - 12);
     let length = bytes - file.len() - 12;
-    let filler = Vec::from_iter((0..=250).cycle().take(length + 4));
-    let length = u32::try_from(length).unwrap().to_be_bytes();
-    [start, &length, b"fiLl", &filler, end].concat()
+    let filler = (0..=250).cycle().take(length).collect();
+    let chunk = img_parts::png::PngChunk::new(*b"fiLl", filler);
+    [start, &chunk.encoder().bytes(), end].concat()
 }
 
 fn upload(api: &Api, file: &[u8]) -> Response {

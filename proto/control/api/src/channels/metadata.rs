@@ -1,22 +1,23 @@
 //! Removes from an image what may tell where, when or by whom it was taken: Exif, XMP, IPTC, texts, and appended files such as a
 //! phone's video clip. The pixels and the colour profile stay byte for byte, and a JPEG keeps its orientation.
 
-use super::poster::{big_endian, little_endian};
+use bytes::Bytes;
+use img_parts::png::Png;
+use img_parts::riff::RiffContent;
+use img_parts::webp::{CHUNK_VP8X, WebP};
+
 use crate::Error;
 
 /// The chunks of PNG that have no meaning for the pixels.
-const PNG_METADATA: [&[u8]; 6] = [b"eXIf", b"tEXt", b"zTXt", b"iTXt", b"tIME", b"caBX"];
+const PNG_METADATA: [&[u8; 4]; 6] = [b"eXIf", b"tEXt", b"zTXt", b"iTXt", b"tIME", b"caBX"];
 
 /// The chunks of WebP that a decoder reads.
-const WEBP_PIXELS: [&[u8]; 7] = [
+const WEBP_PIXELS: [&[u8; 4]; 7] = [
     b"VP8 ", b"VP8L", b"VP8X", b"ALPH", b"ANIM", b"ANMF", b"ICCP",
 ];
 
 /// The flags of `VP8X` that announce Exif and XMP.
 const WEBP_METADATA_FLAGS: u8 = 0x0c;
-
-/// The tag of the orientation in Exif.
-const ORIENTATION: u32 = 0x0112;
 
 /// The file of an image that [`inspect`](super::poster::inspect) has accepted, without its metadata.
 ///
@@ -32,43 +33,29 @@ pub fn strip(file: &[u8]) -> Result<Vec<u8>, Error> {
 }
 
 fn png(file: &[u8]) -> Option<Vec<u8>> {
-    let (signature, mut rest) = file.split_at_checked(8)?;
-    let mut out = signature.to_vec();
-    loop {
-        let length = usize::try_from(big_endian(rest.get(..4)?)).ok()?;
-        let chunk = rest.split_off(..length.checked_add(12)?)?;
-        let kind = &chunk[4..8];
-        if !PNG_METADATA.contains(&kind) {
-            out.extend_from_slice(chunk);
-        }
-        if kind == b"IEND" {
-            return Some(out);
-        }
-    }
+    let mut png = Png::from_bytes(Bytes::copy_from_slice(file)).ok()?;
+    png.chunks_mut()
+        .retain(|chunk| !PNG_METADATA.contains(&&chunk.kind()));
+    Some(png.encoder().bytes().into())
 }
 
 fn webp(file: &[u8]) -> Option<Vec<u8>> {
-    let end = usize::try_from(little_endian(file.get(4..8)?)).ok()?;
-    let (head, mut rest) = file.get(..end.checked_add(8)?)?.split_at_checked(12)?;
-    let mut out = head.to_vec();
-    while !rest.is_empty() {
-        let length = usize::try_from(little_endian(rest.get(4..8)?)).ok()?;
-        let chunk = rest.split_off(..length.checked_add(8)?)?;
-        let padding = rest.split_off(..length % 2).unwrap_or_default();
-        let start = out.len();
-        if WEBP_PIXELS.contains(&&chunk[..4]) {
-            out.extend_from_slice(chunk);
-            out.extend_from_slice(padding);
-        }
-        if chunk.starts_with(b"VP8X") {
-            *out.get_mut(start + 8)? &= !WEBP_METADATA_FLAGS;
-        }
+    let mut webp = WebP::from_bytes(Bytes::copy_from_slice(file)).ok()?;
+    webp.chunks_mut()
+        .retain(|chunk| WEBP_PIXELS.contains(&&chunk.id()));
+    for chunk in webp
+        .chunks_mut()
+        .iter_mut()
+        .filter(|chunk| chunk.id() == CHUNK_VP8X)
+    {
+        let (flags, rest) = chunk.content().data()?.split_first()?;
+        let header = [&[flags & !WEBP_METADATA_FLAGS], rest].concat();
+        *chunk.content_mut() = RiffContent::Data(header.into());
     }
-    let length = u32::try_from(out.len() - 8).ok()?;
-    out[4..8].copy_from_slice(&length.to_le_bytes());
-    Some(out)
+    Some(webp.encoder().bytes().into())
 }
 
+/// `img_parts` would keep all that follows the first scan: further segments, and appended files.
 fn jpeg(file: &[u8]) -> Option<Vec<u8>> {
     let (start, mut rest) = file.split_at_checked(2)?;
     let mut out = start.to_vec();
@@ -81,7 +68,8 @@ fn jpeg(file: &[u8]) -> Option<Vec<u8>> {
             out.extend_from_slice(&rest[..2]);
             return Some(out);
         }
-        let segment = rest.split_off(..2 + big_endian(rest.get(2..4)?) as usize)?;
+        let length = u16::from_be_bytes(*rest.get(2..)?.first_chunk()?);
+        let segment = rest.split_off(..2 + usize::from(length))?;
         match (segment[1], segment.get(4..)?) {
             (0xe1, body) => out.extend(orientation(body).into_iter().flat_map(exif_with)),
             (0xe2, body) if !body.starts_with(b"ICC_PROFILE\0") => {}
@@ -95,18 +83,16 @@ fn jpeg(file: &[u8]) -> Option<Vec<u8>> {
 /// The orientation in the body of an Exif segment, unless the image is upright.
 fn orientation(body: &[u8]) -> Option<u8> {
     let tiff = body.strip_prefix(b"Exif\0\0")?;
-    let read = if tiff.starts_with(b"II") {
-        little_endian
-    } else {
-        big_endian
-    };
-    let directory = tiff.get(usize::try_from(read(tiff.get(4..8)?)).ok()?..)?;
-    let (count, entries) = directory.split_at_checked(2)?;
-    let mut entries = entries.chunks_exact(12).take(read(count) as usize);
-    let entry = entries.find(|it| read(&it[..2]) == ORIENTATION)?;
-    u8::try_from(read(&entry[8..10]))
-        .ok()
-        .filter(|it| (2..=8).contains(it))
+    // Editors leave damaged fields behind, such as a pointer to a thumbnail that they have removed.
+    let read = exif::Reader::new()
+        .continue_on_error(true)
+        .read_raw(tiff.to_vec());
+    let fields = read
+        .or_else(|error| error.distill_partial_result(drop))
+        .ok()?;
+    let field = fields.get_field(exif::Tag::Orientation, exif::In::PRIMARY)?;
+    let orientation = u8::try_from(field.value.get_uint(0)?).ok()?;
+    (2..=8).contains(&orientation).then_some(orientation)
 }
 
 /// An Exif segment that has only the orientation.
@@ -117,6 +103,8 @@ fn exif_with(orientation: u8) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use img_parts::png::PngChunk;
+
     use super::*;
     use crate::channels::poster::inspect;
 
@@ -143,15 +131,15 @@ mod tests {
             [&plain[..2], &turned, &plain[2..]].concat()
         );
         assert_eq!(orientation(&turned[4..]), Some(6));
-        assert_eq!(big_endian(&turned[2..4]) as usize, turned.len() - 2);
+        assert_eq!(turned, segment(0xe1, &turned[4..]));
         assert!(plain.ends_with(&JPEG[JPEG.len() / 2..]));
         inspect(&plain, 0, 0).unwrap();
     }
 
     #[test]
     fn a_png_loses_its_texts_and_what_follows_its_end() {
-        let length = u32::try_from(PLACE.len()).unwrap().to_be_bytes();
-        let chunks = PNG_METADATA.map(|kind| [&length[..], kind, PLACE, &[0; 4]].concat());
+        let chunk = |kind: &[u8; 4]| PngChunk::new(*kind, PLACE.into()).encoder().bytes();
+        let chunks = PNG_METADATA.map(chunk);
         let photo = [&PNG[..33], &chunks.concat(), &PNG[33..], PLACE].concat();
         assert_eq!(strip(&photo).unwrap(), PNG);
     }

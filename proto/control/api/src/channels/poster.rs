@@ -1,7 +1,10 @@
 //! Posters: which files are accepted.
 //!
-//! Only the header of a file is read. Its kind decides the `Content-Type`, so no browser takes a poster for a document.
+//! The pixels of a file are not decoded. Its kind decides the `Content-Type`, so no browser takes a poster for a document.
 
+use bytes::Bytes;
+use img_parts::DynImage;
+use img_parts::jpeg::markers;
 use settings::Tables;
 use settings::channel::{Channel, ChannelName};
 use settings::poster::{Poster, Slot};
@@ -17,12 +20,6 @@ const SIDE_MAX: u32 = 4_096;
 /// Bytes of a poster's file.
 pub const BYTES_MAX: usize = 1 << 20;
 
-struct Header {
-    kind: ImageKind,
-    width: u32,
-    height: u32,
-}
-
 /// Checks a file that is uploaded at `now`, in seconds since 1970.
 ///
 /// # Errors
@@ -32,14 +29,7 @@ pub fn inspect(file: &[u8], now: u64, random: u64) -> Result<Poster, Error> {
         let why = format!("a poster has at most {BYTES_MAX} bytes");
         return Err(Error::Invalid(why));
     }
-    let header = png(file).or_else(|| jpeg(file)).or_else(|| webp(file));
-    let header = header.filter(|it| it.width > 0 && it.height > 0);
-    let Some(Header {
-        kind,
-        width,
-        height,
-    }) = header
-    else {
+    let Some((kind, (width, height))) = kind_and_size(file) else {
         let why = "a poster is a PNG, JPEG or WebP image, and this file is none, or is cut off";
         return Err(Error::Invalid(why.to_owned()));
     };
@@ -89,74 +79,30 @@ pub fn file(
     with_file.ok_or_else(|| Error::NotFound(format!("{name} has no {}", slot.name())))
 }
 
-pub(super) fn big_endian(bytes: &[u8]) -> u32 {
-    bytes.iter().fold(0, |sum, it| sum << 8 | u32::from(*it))
-}
-
-pub(super) fn little_endian(bytes: &[u8]) -> u32 {
-    bytes.iter().rfold(0, |sum, it| sum << 8 | u32::from(*it))
-}
-
-fn png(file: &[u8]) -> Option<Header> {
-    let header = file.strip_prefix(b"\x89PNG\r\n\x1a\n\0\0\0\x0dIHDR")?;
-    // A file that was cut off has no last chunk.
-    header.windows(4).rfind(|it| it == b"IEND")?;
-    Some(Header {
-        kind: ImageKind::Png,
-        width: big_endian(header.get(..4)?),
-        height: big_endian(header.get(4..8)?),
-    })
-}
-
-fn jpeg(file: &[u8]) -> Option<Header> {
-    let mut rest = file.strip_prefix(b"\xff\xd8")?;
-    loop {
-        rest = match rest {
-            // A fill byte.
-            [0xff, 0xff, ..] => &rest[1..],
-            // The start of a baseline, extended or progressive frame. Browsers show no other kinds.
-            [0xff, 0xc0..=0xc2, frame @ ..] => {
-                // A file that was cut off has no marker for the end of the image.
-                frame.windows(2).rfind(|it| it == b"\xff\xd9")?;
-                return Some(Header {
-                    kind: ImageKind::Jpeg,
-                    height: big_endian(frame.get(3..5)?),
-                    width: big_endian(frame.get(5..7)?),
-                });
-            }
-            // Tables, application data and comments.
-            [0xff, 0xc4 | 0xdb | 0xdd | 0xe0..=0xef | 0xfe, segment @ ..] => {
-                segment.get(big_endian(segment.get(..2)?) as usize..)?
-            }
-            _ => return None,
-        };
-    }
-}
-
-fn webp(file: &[u8]) -> Option<Header> {
-    let (length, rest) = file.strip_prefix(b"RIFF")?.split_at_checked(4)?;
-    let chunk = rest.get(..little_endian(length) as usize)?;
-    let chunk = chunk.strip_prefix(b"WEBP")?;
-    let (data, low) = (chunk.get(8..)?, |bits: u32| bits & 0x3fff);
-    let number = |at: usize, len: usize| data.get(at..at + len).map(little_endian);
-    let (width, height) = match chunk.get(..4)? {
-        b"VP8 " if data.get(3..6)? == b"\x9d\x01\x2a" => (low(number(6, 2)?), low(number(8, 2)?)),
-        b"VP8L" if data.first() == Some(&0x2f) => {
-            let bits = number(1, 4)?;
-            (low(bits) + 1, low(bits >> 14) + 1)
+/// `None` if the file is cut off, or browsers do not show it.
+fn kind_and_size(file: &[u8]) -> Option<(ImageKind, (u32, u32))> {
+    let image = DynImage::from_bytes(Bytes::copy_from_slice(file)).ok()??;
+    let kind = match &image {
+        DynImage::Png(png) => png.chunk_by_type(*b"IEND").map(|_| ImageKind::Png)?,
+        DynImage::Jpeg(jpeg) => {
+            // Browsers show only baseline, extended and progressive frames.
+            (markers::SOF0..=markers::SOF2).find_map(|frame| jpeg.segment_by_marker(frame))?;
+            let scan = jpeg.segment_by_marker(markers::SOS)?;
+            let pixels = &file[file.len() - (scan.len_with_entropy() - scan.len())..];
+            let has_end = pixels.windows(2).any(|two| two == [0xff, markers::EOI]);
+            has_end.then_some(ImageKind::Jpeg)?
         }
-        b"VP8X" => (number(4, 3)? + 1, number(7, 3)? + 1),
-        _ => return None,
+        DynImage::WebP(_) => ImageKind::Webp,
     };
-    Some(Header {
-        kind: ImageKind::Webp,
-        width,
-        height,
-    })
+    let size = image
+        .dimensions()
+        .filter(|(width, height)| *width > 0 && *height > 0)?;
+    Some((kind, size))
 }
 
 #[cfg(test)]
 mod tests {
+    use img_parts::png::{Png, PngChunk};
     use proptest::prelude::*;
     use proptest::test_runner::{Config, RngSeed};
 
@@ -198,8 +144,7 @@ mod tests {
     #[test]
     fn a_file_that_is_cut_off_is_refused() {
         for (kind, file) in FILES {
-            // The checksum of a PNG's last chunk has no content.
-            for length in 0..file.len() - 4 {
+            for length in 0..file.len() {
                 let poster = inspect(&file[..length], 1, 2);
                 assert!(poster.is_err(), "{length} bytes of {kind:?}");
             }
@@ -208,8 +153,10 @@ mod tests {
 
     #[test]
     fn documents_and_large_images_are_refused() {
-        let mut wide = FILES[0].1.to_vec();
-        wide[16..20].copy_from_slice(&4_097_u32.to_be_bytes());
+        let mut wide = Png::from_bytes(FILES[0].1.into()).unwrap();
+        let header = [&4_097_u32.to_be_bytes(), &wide.chunks()[0].contents()[4..]].concat();
+        wide.chunks_mut()[0] = PngChunk::new(*b"IHDR", header.into());
+        let wide = wide.encoder().bytes();
         let long = [FILES[0].1, &vec![0; BYTES_MAX]].concat();
         for (file, cause) in [
             (
