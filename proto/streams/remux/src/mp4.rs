@@ -1,10 +1,12 @@
-//! Fragmented MP4 (ISO/IEC 14496-12): an init segment and media segments.
+//! Fragmented MP4 (ISO/IEC 14496-12): an init segment and media segments. The reader of VOD files shares [`boxes`], [`entry`] and [`runs`].
 //!
 //! The boxes are read here, because the library would allocate 16 million samples for a run of 16 bytes, and refuses a whole
 //! file for one box that it finds untidy.
 
-mod boxes;
+pub mod boxes;
+pub mod entry;
 mod fragments;
+pub mod runs;
 mod tracks;
 
 use std::collections::VecDeque;
@@ -12,8 +14,9 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use model::{Frame, MediaTime};
 
+use self::entry::Codec;
 use self::fragments::Sample;
-use self::tracks::{Codec, Track};
+use self::tracks::Track;
 use crate::notice::{Notice, Notices};
 use crate::{audio, video};
 
@@ -49,10 +52,7 @@ pub struct Reader {
 /// Whether bytes begin with a box that begins a file or a segment.
 #[must_use]
 pub fn is_mp4(data: &[u8]) -> bool {
-    const FIRST: [&[u8]; 10] = [
-        b"ftyp", b"styp", b"moov", b"moof", b"sidx", b"emsg", b"prft", b"free", b"mdat", b"wide",
-    ];
-    data.get(4..8).is_some_and(|name| FIRST.contains(&name))
+    boxes::Header::read(data).is_some_and(|header| header.begins_a_file())
 }
 
 impl Reader {
@@ -83,7 +83,7 @@ impl Reader {
     /// # Errors
     /// The segment cannot be read, and has no frames.
     pub fn push(&mut self, data: Bytes, offset: u64) -> Result<(), Error> {
-        if boxes::find(&data, b"moov").is_some() {
+        if boxes::find(&data, &[b"moov"]).is_some() {
             self.init(&data)?;
         }
         self.samples.clear();

@@ -13,6 +13,8 @@ use std::iter::Peekable;
 use bytes::Bytes;
 use media::limits::FRAME_PAYLOAD_MAX;
 use model::{Class, Frame, Kind, MediaTime};
+pub use remux::mp4::boxes::Header;
+use remux::mp4::boxes::{self, after_dates, find};
 
 use self::codec::Codec;
 use self::description::Descriptions;
@@ -24,69 +26,6 @@ use super::samples::Sample;
 use super::{DELTA, Editor, Shot, Unplayable, VodFile};
 use crate::limits::DESCRIPTIONS_MAX;
 use crate::writer::length;
-
-/// The first bytes of a box.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Header {
-    /// Its type.
-    pub name: [u8; 4],
-    /// Its length with the header; `None` if it reaches to the end of the file.
-    pub len: Option<u64>,
-    /// Bytes of the header.
-    pub own: u64,
-}
-
-impl Header {
-    /// Reads the header of a box from its first 16 bytes, or what there is of them.
-    #[must_use]
-    pub fn read(bytes: &[u8]) -> Option<Self> {
-        let (&[a, b, c, d, name @ ..], rest) = bytes.split_first_chunk::<8>()?;
-        let (len, own) = match u32::from_be_bytes([a, b, c, d]) {
-            0 => (None, 8),
-            1 => (Some(u64::from_be_bytes(*rest.first_chunk()?)), 16),
-            len => (Some(len.into()), 8),
-        };
-        len.is_none_or(|len| len >= own)
-            .then_some(Self { name, len, own })
-    }
-
-    /// Whether a file may begin with this box.
-    #[must_use]
-    pub fn begins_a_file(&self) -> bool {
-        [
-            b"ftyp", b"moov", b"mdat", b"free", b"skip", b"wide", b"pnot", b"junk", b"uuid",
-            b"styp",
-        ]
-        .contains(&&self.name)
-    }
-}
-
-/// The boxes in a box. One that is cut off has what there is.
-fn boxes(mut content: &[u8]) -> impl Iterator<Item = ([u8; 4], &[u8])> {
-    std::iter::from_fn(move || {
-        let header = Header::read(content)?;
-        let len = header.len.and_then(|len| usize::try_from(len).ok());
-        let len = len.unwrap_or(content.len()).min(content.len());
-        let (whole, rest) = content.split_at(len);
-        content = rest;
-        Some((header.name, whole.get(usize::try_from(header.own).ok()?..)?))
-    })
-}
-
-/// A box in boxes.
-fn find<'a>(content: &'a [u8], path: &[&[u8; 4]]) -> Option<&'a [u8]> {
-    path.iter().try_fold(content, |content, name| {
-        boxes(content).find(|(it, _)| it == *name).map(|it| it.1)
-    })
-}
-
-fn u32_at(content: &[u8], at: usize) -> Option<u32> {
-    Some(u32::from_be_bytes(*content.get(at..)?.first_chunk()?))
-}
-
-fn u64_at(content: &[u8], at: usize) -> Option<u64> {
-    Some(u64::from_be_bytes(*content.get(at..)?.first_chunk()?))
-}
 
 /// A track that can be played.
 struct Track<'a> {
@@ -137,13 +76,11 @@ impl Reader {
             ));
         }
         let movie = find(moov, &[b"mvhd"]).ok_or(Unplayable::Damaged)?;
-        let timescale = match movie.first() {
-            Some(1) => u32_at(movie, 20),
-            _ => u32_at(movie, 12),
-        };
-        let timescale = timescale.filter(|it| *it > 0).ok_or(Unplayable::Damaged)?;
+        let timescale = after_dates(movie)
+            .filter(|units| *units > 0)
+            .ok_or(Unplayable::Damaged)?;
         let (mut tracks, mut missing) = (Vec::new(), Vec::new());
-        for (_, trak) in boxes(moov).filter(|(name, _)| name == b"trak") {
+        for trak in boxes::named(moov, b"trak") {
             match track(trak, movie, len) {
                 Some(Ok(track)) => tracks.push(track),
                 Some(Err(codec)) => missing.push(codec),
@@ -342,33 +279,24 @@ fn track<'a>(trak: &'a [u8], movie: &[u8], len: u64) -> Option<Result<Track<'a>,
         b"soun" => Kind::Audio,
         _ => return None,
     };
-    let own = find(media, &[b"mdhd"])?;
-    let timescale = match own.first()? {
-        1 => u32_at(own, 20)?,
-        _ => u32_at(own, 12)?,
-    };
+    let timescale = after_dates(find(media, &[b"mdhd"])?)?;
     let table = find(media, &[b"minf", b"stbl"])?;
     let display = Display::read(movie, header);
-    let describe = |(name, entry): ([u8; 4], &[u8])| {
-        let codec = match kind {
-            Kind::Video => codec::video(&name, entry, &display),
-            Kind::Audio | Kind::Data => codec::audio(&name, entry),
-        };
-        codec.ok_or_else(|| name.trim_ascii().escape_ascii().to_string())
+    let describe = |entry: boxes::Box<'_>| {
+        let codec = Codec::read(entry, &display).filter(|codec| codec.form.kind == kind);
+        codec.ok_or_else(|| entry.name.trim_ascii().escape_ascii().to_string())
     };
-    let descriptions = boxes(find(table, &[b"stsd"])?.get(8..)?).take(DESCRIPTIONS_MAX + 1);
+    let descriptions = boxes::all(find(table, &[b"stsd"])?.get(8..)?).take(DESCRIPTIONS_MAX + 1);
     let descriptions: Vec<_> = descriptions.map(describe).collect();
     if let Err(name) = descriptions.first()? {
         return Some(Err(name.clone()));
     }
     // A reference to the file itself has a flag, or no location.
-    let is_external = |(_, it): ([u8; 4], &[u8])| it.len() > 5 && it[3] & 1 == 0;
+    let is_external =
+        |reference: boxes::Box<'_>| reference.content.len() > 5 && reference.content[3] & 1 == 0;
     let references = find(media, &[b"minf", b"dinf", b"dref"]).and_then(|it| it.get(8..));
     Some(Ok(Track {
-        id: match header.first()? {
-            1 => u32_at(header, 20)?,
-            _ => u32_at(header, 12)?,
-        },
+        id: after_dates(header)?,
         is_enabled: header.get(3)? & 1 != 0,
         pace: Pace {
             kind,
@@ -378,6 +306,6 @@ fn track<'a>(trak: &'a [u8], movie: &[u8], len: u64) -> Option<Result<Track<'a>,
         descriptions,
         edits: find(trak, &[b"edts", b"elst"]).unwrap_or_default(),
         table,
-        is_external: references.is_some_and(|all| boxes(all).any(is_external)),
+        is_external: references.is_some_and(|all| boxes::all(all).any(is_external)),
     }))
 }

@@ -1,42 +1,126 @@
 //! Boxes, and the fields in them.
 
-/// A box within some bytes.
-#[derive(Clone, Copy)]
-pub(super) struct Box<'a> {
-    pub(super) name: &'a [u8; 4],
-    /// The offset of its header.
-    pub(super) at: usize,
-    pub(super) content: &'a [u8],
+/// The first bytes of a box.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Header {
+    /// Its type.
+    pub name: [u8; 4],
+    /// Its length with the header; `None` if it reaches to the end of the file.
+    pub len: Option<u64>,
+    /// Bytes of the header.
+    pub own: u64,
 }
 
-/// The boxes that follow each other in `data`, up to the first truncated one.
-pub(super) fn all(data: &[u8]) -> impl Iterator<Item = Box<'_>> {
+impl Header {
+    /// Reads the header of a box from its first 16 bytes, or what there is of them.
+    #[must_use]
+    pub fn read(bytes: &[u8]) -> Option<Self> {
+        let name = *bytes.get(4..)?.first_chunk()?;
+        let (len, own) = match u32_at(bytes, 0)? {
+            0 => (None, 8),
+            1 => (Some(u64_at(bytes, 8)?), 16),
+            len => (Some(len.into()), 8),
+        };
+        len.is_none_or(|len| len >= own)
+            .then_some(Self { name, len, own })
+    }
+
+    /// Whether a file or a segment may begin with this box.
+    #[must_use]
+    pub fn begins_a_file(&self) -> bool {
+        const FIRST: [&[u8; 4]; 14] = [
+            b"ftyp", b"styp", b"moov", b"moof", b"mdat", b"sidx", b"emsg", b"prft", b"free",
+            b"skip", b"wide", b"pnot", b"junk", b"uuid",
+        ];
+        FIRST.contains(&&self.name)
+    }
+}
+
+/// A box within some bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct Box<'a> {
+    /// Its type.
+    pub name: [u8; 4],
+    /// The offset of its header.
+    pub at: usize,
+    /// What follows the header. A box that is cut off has what there is.
+    pub content: &'a [u8],
+    /// The box is not cut off.
+    pub is_whole: bool,
+}
+
+/// The boxes that follow each other in `data`.
+pub fn all(data: &[u8]) -> impl Iterator<Item = Box<'_>> {
     let mut next = 0;
     std::iter::from_fn(move || {
         let (at, rest) = (next, data.get(next..)?);
-        let (header, len) = match Fields(rest).u32()? {
-            0 => (8, rest.len()),
-            1 => (16, usize::try_from(Fields(rest.get(8..)?).u64()?).ok()?),
-            len => (8, len as usize),
-        };
-        let (name, content) = (rest.get(4..)?.first_chunk()?, rest.get(header..len)?);
+        let header = Header::read(rest)?;
+        let stated = header
+            .len
+            .map_or(rest.len(), |len| usize::try_from(len).unwrap_or(usize::MAX));
+        let len = stated.min(rest.len());
         next += len;
-        Some(Box { name, at, content })
+        Some(Box {
+            name: header.name,
+            at,
+            content: rest.get(usize::try_from(header.own).ok()?..len)?,
+            is_whole: len == stated,
+        })
     })
 }
 
 /// The contents of the boxes with this name.
-pub(super) fn named<'a>(data: &'a [u8], name: &[u8; 4]) -> impl Iterator<Item = &'a [u8]> {
+pub fn named<'a>(data: &'a [u8], name: &[u8; 4]) -> impl Iterator<Item = &'a [u8]> {
     all(data)
-        .filter(move |it| it.name == name)
-        .map(|it| it.content)
+        .filter(move |found| found.name == *name)
+        .map(|found| found.content)
 }
 
-pub(super) fn find<'a>(data: &'a [u8], name: &[u8; 4]) -> Option<&'a [u8]> {
-    named(data, name).next()
+/// The content of a box in boxes.
+#[must_use]
+pub fn find<'a>(data: &'a [u8], path: &[&[u8; 4]]) -> Option<&'a [u8]> {
+    path.iter()
+        .try_fold(data, |data, name| named(data, name).next())
+}
+
+/// The big-endian number at an offset.
+#[must_use]
+pub fn u32_at(content: &[u8], at: usize) -> Option<u32> {
+    Some(u32::from_be_bytes(*content.get(at..)?.first_chunk()?))
+}
+
+/// Like [`u32_at`].
+#[must_use]
+pub fn u64_at(content: &[u8], at: usize) -> Option<u64> {
+    Some(u64::from_be_bytes(*content.get(at..)?.first_chunk()?))
+}
+
+/// The field after the dates of `mvhd`, `mdhd` or `tkhd`: the timescale, or the ID of the track.
+#[must_use]
+pub fn after_dates(content: &[u8]) -> Option<u32> {
+    u32_at(content, if content.first() == Some(&1) { 20 } else { 12 })
+}
+
+/// The edits in an `elst`: the length in units of the movie, and the beginning in units of the track. A pause has a negative beginning.
+pub fn edits(elst: &[u8]) -> impl Iterator<Item = (u64, i64)> {
+    let is_wide = elst.first() == Some(&1);
+    let read = move |index: usize| {
+        if is_wide {
+            let at = 8 + 20 * index;
+            Some((u64_at(elst, at)?, u64_at(elst, at + 8)?.cast_signed()))
+        } else {
+            let at = 8 + 12 * index;
+            Some((
+                u32_at(elst, at)?.into(),
+                u32_at(elst, at + 4)?.cast_signed().into(),
+            ))
+        }
+    };
+    (0..u32_at(elst, 4).unwrap_or_default() as usize).map_while(read)
 }
 
 /// Reads big-endian fields. Missing bytes are `None`.
+#[derive(Debug)]
 pub(super) struct Fields<'a>(pub(super) &'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -49,23 +133,7 @@ impl<'a> Fields<'a> {
     }
 
     pub(super) fn u32(&mut self) -> Option<u32> {
-        Some(u32::from_be_bytes(*self.take(4)?.first_chunk()?))
-    }
-
-    pub(super) fn u64(&mut self) -> Option<u64> {
-        Some(u64::from_be_bytes(*self.take(8)?.first_chunk()?))
-    }
-
-    /// The version and flags of a box. Returns whether its times have 64 bits.
-    pub(super) fn is_wide(&mut self) -> Option<bool> {
-        Some(self.u32()? >> 24 == 1)
-    }
-
-    pub(super) fn time(&mut self, is_wide: bool) -> Option<u64> {
-        match is_wide {
-            true => self.u64(),
-            false => self.u32().map(u64::from),
-        }
+        u32_at(self.take(4)?, 0)
     }
 
     /// A field that is there if `flags` has this bit. Otherwise it has the value `default`.

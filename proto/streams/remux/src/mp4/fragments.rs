@@ -4,12 +4,10 @@ use std::collections::VecDeque;
 use std::ops::Range;
 
 use super::Error;
-use super::boxes::{self, Fields};
-use super::tracks::{Defaults, Track};
+use super::boxes;
+use super::runs::TrackFragment;
+use super::tracks::Track;
 use crate::limits::{FRAME_BYTES_MAX, SAMPLES_MAX};
-
-/// The flags of a sample that is no sync sample, or depends on others.
-const NOT_KEY: u32 = 0x0101_0000;
 
 #[derive(Debug)]
 pub(super) struct Sample {
@@ -48,12 +46,15 @@ pub(super) fn read(
         count: 0,
         bytes: 0,
     };
-    let mut fragments = boxes::all(data).filter(|it| it.name == b"moof").peekable();
+    let mut fragments = boxes::all(data)
+        .filter(|found| found.name == *b"moof" && found.is_whole)
+        .peekable();
     fragments.peek().ok_or(Error::Damaged)?;
     for fragment in fragments {
-        let mut end = fragment.at;
+        let moof = offset.saturating_add(fragment.at as u64);
+        let mut end = moof;
         for traf in boxes::named(fragment.content, b"traf") {
-            end = match segment.track_fragment(traf, fragment.at, end) {
+            end = match segment.track_fragment(traf, moof, end) {
                 Some(end) => end,
                 None if segment.count > SAMPLES_MAX => return Err(Error::TooManySamples),
                 None => return Err(Error::Damaged),
@@ -69,68 +70,47 @@ pub(super) fn read(
 }
 
 impl Segment<'_> {
-    /// Reads a `traf` (8.8.7 and 8.8.8). `after` is the end of the data of the one before; the end of its own is returned.
-    fn track_fragment(&mut self, traf: &[u8], moof: usize, after: usize) -> Option<usize> {
-        let mut header = Fields(boxes::find(traf, b"tfhd")?);
-        let (flags, id) = (header.u32()?, header.u32()?);
-        let index = self.tracks.iter().position(|it| it.id == id);
-        let base = match (flags & 1 != 0, flags & 0x2_0000 != 0) {
-            (true, _) => usize::try_from(header.u64()?.checked_sub(self.offset)?).ok()?,
-            (false, true) => moof,
-            (false, false) => after,
-        };
-        let known = index.map_or_else(Defaults::default, |it| self.tracks[it].defaults);
-        let defaults = Defaults {
-            entry: header.optional(flags, 0x2, known.entry)?,
-            duration: header.optional(flags, 0x8, known.duration)?,
-            size: header.optional(flags, 0x10, known.size)?,
-            flags: header.optional(flags, 0x20, known.flags)?,
-        };
-        if let Some((index, tfdt)) = index.zip(boxes::find(traf, b"tfdt")) {
-            let mut fields = Fields(tfdt);
-            let is_wide = fields.is_wide()?;
-            self.tracks[index].next = fields.time(is_wide)?;
+    /// Reads a `traf`. `after` is the end of the data of the one before; the end of its own is returned.
+    fn track_fragment(&mut self, traf: &[u8], moof: u64, after: u64) -> Option<u64> {
+        let index_of = |id| self.tracks.iter().position(|track| track.id == id);
+        let defaults_of = |id| Some(self.tracks[index_of(id)?].defaults);
+        let fragment = TrackFragment::read(traf, moof, after, defaults_of)?;
+        let index = index_of(fragment.id);
+        if let Some((index, time)) = index.zip(fragment.time) {
+            self.tracks[index].next = time;
         }
-        let mut end = base;
+        let mut end = fragment.base;
         for trun in boxes::named(traf, b"trun") {
-            let mut fields = Fields(trun);
-            let (flags, count) = (fields.u32()?, fields.u32()?);
-            self.count = self.count.saturating_add(count as usize);
+            let mut run = fragment.run(trun, end)?;
+            self.count = self.count.saturating_add(run.count as usize);
             if self.count > SAMPLES_MAX {
                 return None;
             }
-            if flags & 1 != 0 {
-                end = base.checked_add_signed(fields.u32()?.cast_signed() as isize)?;
-            }
-            let mut usual_flags = fields.optional(flags, 0x4, defaults.flags)?;
-            for _ in 0..count {
-                let duration = fields.optional(flags, 0x100, defaults.duration)?;
-                let size = fields.optional(flags, 0x200, defaults.size)? as usize;
-                let sample_flags = fields.optional(flags, 0x400, usual_flags)?;
-                // Muxers write negative offsets into both versions of the box.
-                let composition = fields.optional(flags, 0x800, 0)?.cast_signed();
-                usual_flags = defaults.flags;
-                let bytes = end..end.checked_add(size).filter(|end| *end <= self.len)?;
+            for _ in 0..run.count {
+                let sample = run.sample()?;
+                let size = sample.size as usize;
+                let at = usize::try_from(sample.at.checked_sub(self.offset)?).ok()?;
+                let bytes = at..at.checked_add(size).filter(|end| *end <= self.len)?;
                 self.bytes = Some(self.bytes + size).filter(|sum| *sum <= self.len)?;
-                end = bytes.end;
                 let Some(index) = index else { continue };
                 let track = &mut self.tracks[index];
-                let entry = (defaults.entry as usize).saturating_sub(1);
+                let entry = (fragment.defaults.entry as usize).saturating_sub(1);
                 track.entry(entry).filter(|_| size <= FRAME_BYTES_MAX)?;
                 // A time before 0 is written in two's complement.
                 let units = i128::from(track.next.cast_signed());
                 let time = track.millis(units);
-                let shown = track.millis(units + i128::from(composition));
-                track.next = track.next.wrapping_add(duration.into());
+                let shown = track.millis(units + i128::from(sample.composition));
+                track.next = track.next.wrapping_add(sample.duration.into());
                 self.samples[index].extend((size > 0).then(|| Sample {
                     track: index,
                     entry,
                     time: crate::clock::media_time(time).0,
                     composition_ms: i32::try_from(shown - time).unwrap_or_default(),
-                    is_key: sample_flags & NOT_KEY == 0,
+                    is_key: sample.is_key,
                     bytes,
                 }));
             }
+            end = run.end;
         }
         Some(end)
     }

@@ -1,8 +1,7 @@
 //! Rotation and pixel aspect ratio of a video track, with the precedence that FFmpeg gives to the boxes.
 
+use remux::mp4::boxes::u32_at;
 use segment::Presentation;
-
-use super::u32_at;
 
 /// ISO/IEC 14496-12, 6.2.2: numbers with 16 bits of fraction, and 30 in the last column.
 type Matrix = [i32; 9];

@@ -6,9 +6,10 @@
 //! refused. Like FFmpeg, this module ignores the rate of an edit.
 
 use model::Kind;
+use remux::mp4::boxes;
 
+use super::Timed;
 use super::table::{Entries, Entry};
-use super::{Timed, u32_at, u64_at};
 use crate::limits::EDITS_MAX;
 use crate::vod::Unplayable;
 
@@ -60,20 +61,9 @@ impl Edit {
 /// Reads the content of `elst`, which may be empty. `movie` is the timescale of the movie. The edits are in the order of
 /// the track and do not overlap, and there is at least one.
 pub(super) fn read(list: &[u8], movie: u32, pace: &Pace) -> Result<Vec<Edit>, Unplayable> {
-    let is_long = list.first() == Some(&1);
-    let read = |index: usize| {
-        let at = 8 + index * if is_long { 20 } else { 12 };
-        match is_long {
-            true => Some((u64_at(list, at)?, u64_at(list, at + 8)?.cast_signed())),
-            false => Some((
-                u32_at(list, at)?.into(),
-                u32_at(list, at + 4)?.cast_signed().into(),
-            )),
-        }
-    };
-    let count = u32_at(list, 4).unwrap_or_default() as usize;
+    let count = boxes::edits(list).count();
     let (mut edits, mut passed) = (Vec::<Edit>::new(), 0_i64);
-    for (index, (length, from)) in (0..count).map_while(read).enumerate() {
+    for (index, (length, from)) in boxes::edits(list).enumerate() {
         let length = i64::try_from(length).unwrap_or(i64::MAX);
         let at_ms = i128::from(passed) * 1_000 / i128::from(movie);
         let at_ms = i64::try_from(at_ms).unwrap_or(i64::MAX);

@@ -1,6 +1,7 @@
 //! The tables of a track: where its frames are, and when.
 
-use super::{find, u32_at, u64_at};
+use remux::mp4::boxes::{find, u32_at, u64_at};
+
 use crate::limits::VOD_BYTES_MAX;
 use crate::vod::Unplayable;
 use crate::vod::samples::FRAME_BYTES_MIN;
