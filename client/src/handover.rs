@@ -1,20 +1,21 @@
 //! Follows a server's reconnect request (enhanced RTMP v2, "Reconnect Request") without a gap: the
 //! new connection is opened before the old one is closed.
 
-mod backoff;
+mod attempts;
 pub(crate) mod play;
 pub(crate) mod progress;
 pub(crate) mod publish;
 pub(crate) mod splice;
 
 use std::future::Future;
+use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::time::Instant;
 
 use rtmp::StreamId;
 use session::client::{Event, Status};
 
-pub(crate) use self::backoff::Backoff;
+pub(crate) use self::attempts::Attempts;
 use crate::{Connection, Error, Options, Target};
 
 /// The connection that a reconnect request leads to.
@@ -29,7 +30,7 @@ pub(crate) struct Opened {
     pub(crate) connection: Connection,
     pub(crate) stream: StreamId,
     /// For the next attempt, if this connection turns out to be useless.
-    pub(crate) backoff: Backoff,
+    pub(crate) attempts: Attempts,
 }
 
 /// How a connection follows reconnect requests: its own address and options.
@@ -38,7 +39,7 @@ pub(crate) struct Reconnect {
     pub(crate) target: Target,
     pub(crate) options: Options,
     /// The pauses between attempts.
-    pub(crate) backoff: Backoff,
+    pub(crate) attempts: Attempts,
     /// Whether the server has said that it plays a recording.
     pub(crate) is_recorded: bool,
 }
@@ -48,11 +49,11 @@ impl Reconnect {
     pub(crate) fn of(target: &Target, options: &Options) -> Option<Box<Self>> {
         options.follow.then(|| {
             let (target, options) = (target.clone(), options.clone());
-            let backoff = Backoff::default();
+            let attempts = Attempts::default();
             Box::new(Self {
                 target,
                 options,
-                backoff,
+                attempts,
                 is_recorded: false,
             })
         })
@@ -60,7 +61,7 @@ impl Reconnect {
 
     /// Tries the requested address, else the original one, else the others, again and again until
     /// `begin` succeeds.
-    fn open<F, B>(&self, tc_url: Option<&str>, mut backoff: Backoff, begin: B) -> Next
+    fn open<F, B>(&self, tc_url: Option<&str>, mut attempts: Attempts, begin: B) -> Next
     where
         F: Future<Output = Result<(Connection, StreamId), Error>> + Send + 'static,
         B: Fn(Target, Options) -> F + Send + Sync + 'static,
@@ -78,18 +79,19 @@ impl Reconnect {
         options.others.clear();
         Next::Opening(Box::pin(async move {
             loop {
-                let pause = backoff.attempt();
+                let pause = attempts.begin();
                 if !pause.is_zero() {
-                    tokio::time::sleep(backoff::jittered(pause)).await;
+                    let [random, ..] = RandomState::new().hash_one(()).to_le_bytes();
+                    tokio::time::sleep(model::Backoff::jittered(pause, random)).await;
                 }
                 for target in &targets {
                     let begun = begin(target.clone(), options.clone()).await;
                     if let Ok((connection, stream)) = begun {
-                        backoff.accepted(Instant::now());
+                        attempts.accepted(Instant::now());
                         return Opened {
                             connection,
                             stream,
-                            backoff,
+                            attempts,
                         };
                     }
                 }
@@ -137,7 +139,7 @@ mod tests {
         Reconnect {
             target: "rtmp://a.example/live/room?x=1".parse().unwrap(),
             options: Options::player(),
-            backoff: Backoff::default(),
+            attempts: Attempts::default(),
             is_recorded: false,
         }
     }

@@ -140,7 +140,7 @@ impl Player {
             Step::Switched(switched) => {
                 self.stream = switched.stream;
                 if let Some(reconnect) = &mut self.reconnect {
-                    reconnect.backoff = switched.backoff;
+                    reconnect.attempts = switched.attempts;
                 }
                 let old = std::mem::replace(&mut self.connection, switched.connection);
                 if switched.close_old {

@@ -152,7 +152,7 @@ impl Publisher {
         self.stream = opened.stream;
         let old = std::mem::replace(&mut self.connection, opened.connection);
         if let Some(reconnect) = &mut self.reconnect {
-            reconnect.backoff = opened.backoff;
+            reconnect.attempts = opened.attempts;
         }
         if self.lost.take().is_none() {
             // `close` returns when the server has taken everything, so nothing of it arrives after

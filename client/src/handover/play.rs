@@ -17,7 +17,7 @@ use rtmp::{Message, StreamId};
 use session::client::{Closed, Event, PlayRequest};
 
 use super::splice::{LastTimes, Seam, Splice, is_seam};
-use super::{Backoff, Next, Opened, Reconnect};
+use super::{Attempts, Next, Opened, Reconnect};
 use crate::limits::{FRESH_BYTES_MAX, FRESH_MAX, SEAM_PATIENCE, SEEN_BYTES_MAX, SEEN_MAX};
 use crate::{Arrival, Connection, Error, PlayStart};
 
@@ -59,7 +59,7 @@ pub(crate) struct Switched {
     pub(crate) ready: Vec<Arrival>,
     pub(crate) splice: Splice,
     /// For the next switch.
-    pub(crate) backoff: Backoff,
+    pub(crate) attempts: Attempts,
 }
 
 impl std::fmt::Debug for Switch {
@@ -75,9 +75,9 @@ impl std::fmt::Debug for Switch {
 impl Switch {
     /// Opens the new connection in the background.
     pub(crate) fn begin(reconnect: &Reconnect, tc_url: Option<String>, last: LastTimes) -> Self {
-        let backoff = reconnect.backoff.requested(Instant::now());
+        let attempts = reconnect.attempts.requested(Instant::now());
         Self {
-            next: open(reconnect, tc_url.as_deref(), backoff),
+            next: open(reconnect, tc_url.as_deref(), attempts),
             reconnect: reconnect.clone(),
             tc_url,
             seen: VecDeque::new(),
@@ -197,8 +197,8 @@ impl Switch {
             self.until = None;
         }
         if let Next::Open(open) = &self.next {
-            let backoff = open.backoff.failed(Instant::now());
-            self.next = self::open(&self.reconnect, self.tc_url.as_deref(), backoff);
+            let attempts = open.attempts.failed(Instant::now());
+            self.next = self::open(&self.reconnect, self.tc_url.as_deref(), attempts);
         }
     }
 
@@ -235,7 +235,7 @@ impl Switch {
         let Opened {
             connection,
             stream,
-            backoff,
+            attempts,
         } = *open;
         let fresh = std::mem::take(&mut self.fresh).arrivals;
         let seen = std::mem::take(&mut self.seen);
@@ -246,7 +246,7 @@ impl Switch {
             close_old: self.lost.is_none(),
             ready,
             splice,
-            backoff,
+            attempts,
         }))
     }
 }
@@ -293,14 +293,14 @@ async fn sleep_until(until: Option<tokio::time::Instant>) {
     }
 }
 
-fn open(reconnect: &Reconnect, tc_url: Option<&str>, backoff: Backoff) -> Next {
+fn open(reconnect: &Reconnect, tc_url: Option<&str>, attempts: Attempts) -> Next {
     // While the publisher is away, a server would give the stream's recording to a live viewer.
     let start = if reconnect.is_recorded {
         PlayStart::Recorded(0.0)
     } else {
         PlayStart::Live
     };
-    reconnect.open(tc_url, backoff, move |target, options| async move {
+    reconnect.open(tc_url, attempts, move |target, options| async move {
         let name = target.stream()?;
         let mut connection = Connection::open(&target, &options).await?;
         let request = PlayRequest {

@@ -15,7 +15,7 @@ use rtmp::{MessageKind, StreamId};
 use session::PublishMode;
 use session::client::Event;
 
-use super::{Backoff, Next, Opened, Reconnect};
+use super::{Attempts, Next, Opened, Reconnect};
 use crate::limits::{KEPT_CONFIG_BYTES_MAX, KEPT_CONFIGS_MAX, SEAM_SILENCE_MS};
 use crate::{Connection, Error};
 
@@ -37,9 +37,9 @@ impl std::fmt::Debug for Standby {
 impl Standby {
     /// Opens it in the background.
     pub(crate) fn begin(reconnect: &Reconnect, tc_url: Option<String>) -> Self {
-        let backoff = reconnect.backoff.requested(Instant::now());
+        let attempts = reconnect.attempts.requested(Instant::now());
         Self {
-            next: open(reconnect, tc_url.as_deref(), backoff),
+            next: open(reconnect, tc_url.as_deref(), attempts),
             reconnect: reconnect.clone(),
             tc_url,
         }
@@ -66,8 +66,8 @@ impl Standby {
                         break;
                     }
                 }
-                let backoff = open.backoff.failed(Instant::now());
-                self.next = self::open(&self.reconnect, self.tc_url.as_deref(), backoff);
+                let attempts = open.attempts.failed(Instant::now());
+                self.next = self::open(&self.reconnect, self.tc_url.as_deref(), attempts);
             }
         }
     }
@@ -106,8 +106,8 @@ fn is_over(event: &Event, stream: StreamId) -> bool {
     matches!(event, Event::Closed { .. })
 }
 
-fn open(reconnect: &Reconnect, tc_url: Option<&str>, backoff: Backoff) -> Next {
-    reconnect.open(tc_url, backoff, |target, options| async move {
+fn open(reconnect: &Reconnect, tc_url: Option<&str>, attempts: Attempts) -> Next {
+    reconnect.open(tc_url, attempts, |target, options| async move {
         let name = target.stream()?;
         let mut connection = Connection::open(&target, &options).await?;
         let stream = connection.begin_publish(name, PublishMode::Live).await?;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Exponential backoff. The caller counts the failures, and adds jitter if it needs any.
+/// Exponential backoff. The caller counts the failures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Backoff {
     /// The pause after the first failure. It doubles with each further failure.
@@ -22,6 +22,12 @@ impl Backoff {
         let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
         self.first.saturating_mul(factor).min(self.longest)
     }
+
+    /// A pause that is up to a quarter shorter, depending on `random`, so that those who fail together do not return together.
+    #[must_use]
+    pub fn jittered(pause: Duration, random: u8) -> Duration {
+        pause - pause * u32::from(random) / 1_024
+    }
 }
 
 #[cfg(test)]
@@ -36,5 +42,11 @@ mod tests {
         };
         let pauses = [0, 1, 2, 3, 4, 33, usize::MAX].map(|it| backoff.after(it).as_secs());
         assert_eq!(pauses, [0, 1, 2, 4, 5, 5, 5]);
+    }
+
+    #[test]
+    fn jitter_is_bounded() {
+        let pauses = [0, 128, 255].map(|random| Backoff::jittered(Duration::from_secs(1), random));
+        assert_eq!(pauses.map(|pause| pause.as_millis()), [1_000, 875, 750]);
     }
 }

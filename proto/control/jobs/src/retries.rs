@@ -55,12 +55,11 @@ impl Retries {
         }
         let pause = self.backoff.after(self.failures).max(BREATH);
         self.failures += usize::from(has_failed);
-        // Knuth's generator. Jobs that fail together must not return together.
+        // Knuth's generator.
         self.random = self
             .random
             .wrapping_mul(6_364_136_223_846_793_005)
             .wrapping_add(1);
-        let jitter = pause * u32::from(self.random.to_be_bytes()[0]) / 1_024;
-        pause.saturating_sub(jitter)
+        Backoff::jittered(pause, self.random.to_be_bytes()[0])
     }
 }

@@ -21,14 +21,14 @@ const BACKOFF: Duration = Duration::from_millis(1500);
 /// Bytes of the tag in a hello. At least 8 are recommended.
 const TAG_LEN: usize = 16;
 
-/// When to send again.
+/// When to send again. The interval grows linearly (RFC 7016, 3.5.1.1.1).
 #[derive(Clone, Copy, Debug)]
-struct Backoff {
+struct Resend {
     due: Instant,
     interval: Duration,
 }
 
-impl Backoff {
+impl Resend {
     const fn new(now: Instant) -> Self {
         Self {
             due: now,
@@ -49,7 +49,7 @@ struct Keying {
     cookie: Vec<u8>,
     cookie_changed: bool,
     begun: Initiation,
-    backoff: Backoff,
+    resend: Resend,
 }
 
 /// The result of a received chunk.
@@ -69,7 +69,7 @@ pub struct Opening {
     near_id: u32,
     strongest: Group,
     policy: Policy,
-    candidates: Vec<(SocketAddr, Backoff)>,
+    candidates: Vec<(SocketAddr, Resend)>,
     keying: Option<Keying>,
     fail_at: Instant,
 }
@@ -109,7 +109,7 @@ impl Opening {
         let known = self.candidates.iter().any(|(known, _)| *known == address);
         let unusable = address.port() == 0 || address.ip().is_unspecified();
         if !known && !unusable && self.candidates.len() < limits::CANDIDATES_MAX {
-            self.candidates.push((address, Backoff::new(now)));
+            self.candidates.push((address, Resend::new(now)));
         }
     }
 
@@ -142,8 +142,8 @@ impl Opening {
 
     /// Repeats the hello to `address` without waiting for its timeout, unless one was answered.
     pub fn repeat_hello(&mut self, address: SocketAddr, now: Instant) {
-        if let Some((_, backoff)) = self.candidates.iter_mut().find(|it| it.0 == address) {
-            backoff.due = now;
+        if let Some((_, resend)) = self.candidates.iter_mut().find(|it| it.0 == address) {
+            resend.due = now;
         }
     }
 
@@ -188,7 +188,7 @@ impl Opening {
             cookie: hello.cookie.to_vec(),
             cookie_changed: false,
             begun,
-            backoff: Backoff::new(now),
+            resend: Resend::new(now),
         });
         Ok(Step::Taken)
     }
@@ -234,7 +234,7 @@ impl Opening {
             {
                 keying.cookie = change.new.to_vec();
                 keying.cookie_changed = true;
-                keying.backoff.due = now;
+                keying.resend.due = now;
                 Step::Taken
             }
             Some(_) | None => Step::Ignored,
@@ -270,7 +270,7 @@ impl Opening {
     #[must_use]
     pub fn next_deadline(&self) -> Instant {
         let due = match &self.keying {
-            Some(keying) => Some(keying.backoff.due),
+            Some(keying) => Some(keying.resend.due),
             None => self.candidates.iter().map(|(_, b)| b.due).min(),
         };
         due.map_or(self.fail_at, |due| due.min(self.fail_at))
@@ -291,10 +291,10 @@ impl Opening {
         send: impl FnOnce(SocketAddr, Chunk<'_>),
     ) -> bool {
         if let Some(keying) = &mut self.keying {
-            if keying.backoff.due > now {
+            if keying.resend.due > now {
                 return false;
             }
-            keying.backoff.sent(now);
+            keying.resend.sent(now);
             send(
                 keying.to,
                 Chunk::InitiatorKeying(InitiatorKeying {
@@ -308,10 +308,10 @@ impl Opening {
             return true;
         }
         let mut candidates = self.candidates.iter_mut();
-        let Some((to, backoff)) = candidates.find(|(_, backoff)| backoff.due <= now) else {
+        let Some((to, resend)) = candidates.find(|(_, resend)| resend.due <= now) else {
             return false;
         };
-        backoff.sent(now);
+        resend.sent(now);
         send(
             *to,
             Chunk::InitiatorHello(InitiatorHello {
