@@ -57,7 +57,7 @@ pub use direct::Call;
 pub use io::{Io, Peer};
 pub use listen::{Incoming, Listener};
 pub use model::Backoff;
-pub use negotiation::{Negotiate, Negotiating, caller_version};
+pub use negotiation::{Negotiate, Negotiating};
 pub use policy::Policy;
 pub use reconnect::{PerAddress, Reconnect};
 pub use refusals::{refusal, warn_if_refused, warn_unreachable};

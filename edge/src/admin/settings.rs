@@ -2,8 +2,6 @@
 //!
 //! The edge follows one origin at a time. While no origin answers, the last copy stays valid.
 
-mod compat;
-
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,7 +23,6 @@ use settings::follow::{Message, Receiver, Row};
 use settings::{Tables, position};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::Instant;
-use tonic::Code;
 use tonic::transport::Channel;
 use tracing::{Level, debug};
 
@@ -132,16 +129,10 @@ impl Follower {
         let have = position(&copy).unwrap_or_default().0;
         let mut client = SettingsClient::new(channel.clone())
             .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
-        let updates = match client.follow(SettingsWanted { have }).await {
-            Err(status) if status.code() == Code::Unimplemented => {
-                compat::follow(channel.clone()).await?
-            }
-            response => {
-                let mut receiver = Receiver::new(copy);
-                let update = move |rows| std::future::ready(Ok(receive(&mut receiver, rows)));
-                response?.into_inner().try_filter_map(update).boxed()
-            }
-        };
+        let rows = client.follow(SettingsWanted { have }).await?.into_inner();
+        let mut receiver = Receiver::new(copy);
+        let update = move |rows| std::future::ready(Ok(receive(&mut receiver, rows)));
+        let updates = rows.try_filter_map(update).boxed();
         Ok((AccessClient::new(channel), updates))
     }
 

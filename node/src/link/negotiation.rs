@@ -37,13 +37,6 @@ pub(super) fn announcement() -> HeaderValue {
     value.unwrap_or_else(|_| unreachable!("an announcement is ASCII"))
 }
 
-/// The version that the caller of a service has announced.
-#[must_use]
-pub fn caller_version(metadata: &tonic::metadata::MetadataMap) -> Option<super::Version> {
-    let agent = metadata.get(USER_AGENT.as_str())?;
-    Some(Release::parse(agent.as_bytes())?.version)
-}
-
 /// Asks a server for its release.
 pub(super) async fn probe(channel: Channel) -> Result<Release, Status> {
     // One gRPC message without fields.

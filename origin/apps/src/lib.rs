@@ -283,9 +283,9 @@ impl Apps {
         Ok(version)
     }
 
-    /// Takes over what is deployed. Returns false if this origin has not read its log yet.
+    /// Takes over what is deployed. Returns false if this origin does not know the settings yet.
     fn look(&self) -> bool {
-        let tables = self.0.raft.settings();
+        let tables = self.0.raft.tables();
         let is_read = self.0.raft.running().is_ok() && settings::position(&tables).is_some();
         if is_read {
             self.library()

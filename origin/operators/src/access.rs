@@ -54,14 +54,14 @@ impl Running {
         check_confirmed(&self.change(AccessChange { change }).await?)
     }
 
-    pub(super) async fn bans(&self) -> Bans {
-        self.catch_up().await;
-        api::state::bans(&self.raft.settings(), node::clock::now_ms() / 1_000)
+    pub(super) async fn bans(&self) -> Result<Bans, Error> {
+        let tables = self.settings().await?;
+        Ok(api::state::bans(&tables, node::clock::now_ms() / 1_000))
     }
 
     /// A ban without a duration replaces the one before, and disconnects nobody.
     pub(super) async fn lift_ban(&self, whom: String) -> Result<(), Error> {
-        let bans = self.bans().await;
+        let bans = self.bans().await?;
         // One network has many spellings.
         let network = |name: &str| name.parse::<access::Network>().ok();
         let is_meant = |name: &&str| {
@@ -105,9 +105,9 @@ impl Running {
         }
     }
 
-    pub(super) async fn keys(&self) -> Keys {
-        self.catch_up().await;
-        api::keys::list(&self.raft.settings())
+    pub(super) async fn keys(&self) -> Result<Keys, Error> {
+        let tables = self.settings().await?;
+        Ok(api::keys::list(&tables))
     }
 
     /// Returns the new secret, unless the change is a revocation.

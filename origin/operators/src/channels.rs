@@ -33,8 +33,7 @@ struct Stored {
 
 impl Running {
     pub(super) async fn channels(&self, page: Page) -> Result<Channels, Error> {
-        self.catch_up().await;
-        let (tables, known) = (self.raft.settings(), self.known().await);
+        let (tables, known) = (self.settings().await?, self.known().await);
         self.live(&|live| {
             Ok(channels::list(&tables, &page, |name, row| {
                 self.view(name, row).summary(live, &known)
@@ -54,9 +53,9 @@ impl Running {
             self.catch_up().await;
         } else {
             decided(CHANGE_TIMEOUT, self.raft.barrier()).await?;
-            self.raft.until_migrated().await?;
         }
-        let (name, tables) = (&name, self.raft.settings());
+        self.raft.until_migrated().await?;
+        let (name, tables) = (&name, self.raft.tables());
         let row = || row_of(&tables, name);
         if !matches!(request, ChannelRequest::Create(_)) {
             row()?;
@@ -109,7 +108,7 @@ impl Running {
     }
 
     async fn show_channel(&self, name: &ChannelName) -> Result<response::Channel, Error> {
-        let (tables, known) = (self.raft.settings(), self.known().await);
+        let (tables, known) = (self.raft.tables(), self.known().await);
         let (row, stream) = (row_of(&tables, name)?, name.stream());
         let view = self.view(name, &row);
         let mut shown = self

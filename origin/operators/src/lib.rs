@@ -11,7 +11,6 @@ mod backup;
 mod broadcasts;
 mod channels;
 mod chats;
-mod compat;
 mod events;
 mod recordings;
 mod requests;
@@ -103,9 +102,6 @@ impl Operators {
         }
         let request = Request::parse(&call)?;
         request.check_export(call.may_export)?;
-        if let Some(reply) = running.ask_old_origin(&request, &call).await? {
-            return Ok(reply);
-        }
         if call.method == "DELETE" {
             let reply = running.answer(request, call).await;
             // Broadcasts, sessions, recordings and channels each take chats with them.

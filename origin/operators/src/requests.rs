@@ -72,7 +72,7 @@ impl Running {
                     self.ban(whom, seconds, false).await?;
                     Ok(routes::Kick::reply(Kicked { closed: Some(0) }))
                 }
-                Request::Bans => Ok(routes::ListBans::reply(self.bans().await)),
+                Request::Bans => self.bans().await.map(routes::ListBans::reply),
                 Request::LiftBan(whom) => self.lift_ban(whom).await.map(done),
                 Request::Channels(page) => boxed(self.channels(page))
                     .await
@@ -81,7 +81,7 @@ impl Running {
                     boxed(self.channel(name, request, call.body)).await
                 }
                 Request::Presets => Ok(routes::ListPresets::reply(api::channels::presets())),
-                Request::Keys => Ok(routes::ListKeys::reply(self.keys().await)),
+                Request::Keys => self.keys().await.map(routes::ListKeys::reply),
                 Request::ChangeKey(change) => Ok(self
                     .change_key(change)
                     .await?

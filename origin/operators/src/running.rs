@@ -1,5 +1,6 @@
 //! The parts of a running origin that operators use, and the way to the other origins.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use api::problems::Known;
@@ -7,6 +8,7 @@ use api::{ApiCall, ApiReply, Content, Error};
 use fabric::v1::operate_client::OperateClient;
 use node::origins::{Call, Origin, ask_all};
 use node::problems::Problems;
+use settings::Tables;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -41,6 +43,13 @@ impl Running {
         self.reports.until_caught_up().await;
         self.jobs.refresh().await;
         self.reports.view_now().await.into()
+    }
+
+    /// The tables for a request that reads settings.
+    pub(super) async fn settings(&self) -> Result<Arc<Tables>, Error> {
+        self.catch_up().await;
+        self.raft.until_migrated().await?;
+        Ok(self.raft.tables())
     }
 
     /// Lets another origin answer a request whose response is JSON.

@@ -19,7 +19,6 @@ use super::expulsion::REMOVED;
 use super::peers::AddressBook;
 use super::queue::Queue;
 use super::rivals::Rivals;
-use super::settings::Unmigrated;
 use super::storage::DiskFault;
 use super::tables::{Answer, Question, Update};
 
@@ -168,8 +167,7 @@ struct Inner {
     stage: watch::Sender<Stage>,
     problem: watch::Sender<String>,
     disk_fault: watch::Sender<Option<DiskFault>>,
-    /// Changes with the settings, also while the value stays `None`.
-    unmigrated: watch::Sender<Option<Arc<Unmigrated>>>,
+    settings_changed: watch::Sender<()>,
     /// Held by a transaction that has had a conflict.
     conflicting: Mutex<()>,
     tables: watch::Sender<Arc<Tables>>,
@@ -198,7 +196,7 @@ impl RaftHandle {
             stage: watch::Sender::new(Stage::Starting),
             problem: watch::Sender::new(String::new()),
             disk_fault: watch::Sender::default(),
-            unmigrated: watch::Sender::default(),
+            settings_changed: watch::Sender::default(),
             conflicting: Mutex::new(()),
             tables: watch::Sender::default(),
             updates: broadcast::Sender::new(UPDATES_KEPT),
@@ -320,8 +318,8 @@ impl RaftHandle {
         fault.filter(DiskFault::is_outage)
     }
 
-    pub(super) fn unmigrated(&self) -> &watch::Sender<Option<Arc<Unmigrated>>> {
-        &self.0.unmigrated
+    pub(super) fn settings_changed(&self) -> &watch::Sender<()> {
+        &self.0.settings_changed
     }
 
     pub(super) fn conflicting(&self) -> &Mutex<()> {

@@ -1,20 +1,15 @@
 //! How the parts of an origin read and change the settings. The crate `settings` decides; this module commits its drafts.
 
-pub mod compat;
 mod migration;
-
-use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use ledger::tables::Write;
-use ledger::{Ledger, Snapshot};
 use model::LogIndex;
 use settings::upload::Upload;
-use settings::{Draft, Refusal, Tables};
+use settings::{Draft, Refusal};
 use tokio::sync::watch;
 use tonic::Status;
-use tracing::error;
 
 pub use self::migration::migrate;
 use super::handle::RaftHandle;
@@ -23,15 +18,8 @@ use super::tables::{LOG_TIMEOUT, Question};
 /// Chunks that wait for the Raft log at a time: about 1 MiB, so that other entries get their turn.
 const CHUNKS_AT_ONCE: usize = 16;
 
-/// The state of a log whose settings are not migrated yet.
-pub(super) struct Unmigrated {
-    state: Snapshot,
-    /// The first reader computes the preview, so that the Raft log does not wait for that.
-    preview: OnceLock<Arc<Tables>>,
-}
-
 /// See [`RaftHandle::settings_changes`].
-pub struct SettingsChanges(watch::Receiver<Option<Arc<Unmigrated>>>);
+pub struct SettingsChanges(watch::Receiver<()>);
 
 impl SettingsChanges {
     /// Resolves when a followed table may have changed. Cancel safe.
@@ -43,44 +31,17 @@ impl SettingsChanges {
 }
 
 impl RaftHandle {
-    /// The tables with the settings, as this origin has them. They have no [position](settings::position) until the origin has
-    /// read its log.
-    pub fn settings(&self) -> Arc<Tables> {
-        let Some(old) = self.unmigrated().borrow().clone() else {
-            return self.tables();
-        };
-        let preview = || {
-            Arc::new(
-                settings::migration::preview(&old.state).unwrap_or_else(|why| {
-                    error!(?why, "the settings of an earlier release cannot be read");
-                    Tables::default()
-                }),
-            )
-        };
-        old.preview.get_or_init(preview).clone()
-    }
-
     /// The changes of the settings from now on.
     pub fn settings_changes(&self) -> SettingsChanges {
-        SettingsChanges(self.unmigrated().subscribe())
+        SettingsChanges(self.settings_changed().subscribe())
     }
 
-    pub(super) fn note_settings(&self, ledger: &Ledger) {
-        let old = settings::position(ledger.tables())
-            .is_none()
-            .then(|| Unmigrated {
-                state: ledger.freeze(),
-                preview: OnceLock::new(),
-            });
-        self.unmigrated().send_replace(old.map(Arc::new));
-    }
-
-    /// Whether the settings are rows already.
+    /// Whether the tables have the settings. Until the origin has read its log and the migration is complete, no channel is known.
     pub fn is_migrated(&self) -> bool {
         settings::position(&self.tables()).is_some()
     }
 
-    /// Waits for the migration. Channels, keys and deployments can be drafted only afterwards.
+    /// Waits for the migration. Settings can be read and drafted only afterwards.
     pub async fn until_migrated(&self) -> Result<(), Status> {
         let mut changes = self.settings_changes();
         let migrated = async {
@@ -99,7 +60,7 @@ impl RaftHandle {
         &self,
         plan: impl Fn(&mut Draft<'_>) -> Result<T, Refusal>,
     ) -> Result<T, Status> {
-        self.until_enabled().await?;
+        self.until_migrated().await?;
         // A refusal has no entry whose conditions would show that the tables were outdated.
         self.barrier().await?;
         let mut turn = None;
@@ -119,14 +80,12 @@ impl RaftHandle {
 
     /// Stores the chunks of a file, and removes those of failed uploads. A transaction must then make a row name the upload.
     pub async fn store_chunks(&self, upload: &Upload, file: &Bytes) -> Result<(), Status> {
-        if self.is_migrated() {
-            let now = node::clock::now_ms() / 1_000;
-            let sweep = |draft: &mut Draft<'_>| {
-                settings::sweep(draft, now);
-                Ok(())
-            };
-            self.transact(sweep).await?;
-        }
+        let now = node::clock::now_ms() / 1_000;
+        let sweep = |draft: &mut Draft<'_>| {
+            settings::sweep(draft, now);
+            Ok(())
+        };
+        self.transact(sweep).await?;
         let writes = upload.chunks(file);
         let writes = writes.map(|(key, chunk)| Write::new(&key, LogIndex(0), Some(&chunk)));
         let writes = Vec::from_iter(writes.map(|it| node::task::boxed(self.write(it))));
@@ -141,7 +100,8 @@ impl RaftHandle {
             return Ok(true);
         }
         if settings::position(draft.peek()).is_none() {
-            return compat::write_each(self, draft).await;
+            // The draft has not seen the settings, so the migration counts as a conflict.
+            return self.until_migrated().await.map(|()| false);
         }
         let transaction = settings::finish(draft).map_err(refused)?;
         self.ask_to_write(Question::Transaction(transaction)).await
@@ -158,7 +118,5 @@ pub fn refused(refusal: Refusal) -> Status {
 }
 
 fn not_migrated() -> Status {
-    Status::unavailable(
-        "the origins have not converted the settings of the previous release yet: try again in a minute",
-    )
+    Status::unavailable("the origins have not loaded the settings yet: try again in a minute")
 }

@@ -3,16 +3,14 @@
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
 use ledger::lease::{self, Keep, Observer, Reply};
 use ledger::tables::{self, Outcome, Path, Schema, Transaction, Write};
 use ledger::{Command, Effect, Ledger, access};
 use member::Member;
 use model::LogIndex;
-use node::link::Mismatch;
 use tokio::sync::{oneshot, watch};
 use tonic::Status;
-use tracing::{info, warn};
+use tracing::info;
 
 use super::handle::{Input, RaftHandle, shutting_down};
 use super::{DiskFault, Leadership};
@@ -36,8 +34,8 @@ pub enum Question {
     Write(Option<Write>),
     /// The question's number replaces that of the transaction.
     Transaction(Transaction),
-    /// A change of the keys and bans from before the migration.
-    OldKeys(access::Change),
+    /// Removes the keys and bans that the migration has copied.
+    ClearOldKeys,
     Keep(Keep),
     /// See [`Observer::handle_contact`]. It has no answer.
     Contact(String, LogIndex),
@@ -50,7 +48,6 @@ pub enum Question {
 pub enum Answer {
     Reached,
     Written(Outcome),
-    OldKeys(access::Outcome),
     Kept(Option<Reply>),
 }
 
@@ -100,10 +97,10 @@ impl Questions {
             Question::Contact(..) | Question::EnableRooms => return,
             Question::Write(write) => Command::Tables(tables::Entry { number, write }),
             Question::Transaction(it) => Command::Transaction(it.numbered(number)),
-            Question::OldKeys(change) => Command::Access(access::Entry {
+            Question::ClearOldKeys => Command::Access(access::Entry {
                 number,
                 now: super::unix_seconds(),
-                change,
+                change: access::Change::Clear,
             }),
             Question::Keep(keep) => {
                 let leases = member.ledger().leases();
@@ -128,24 +125,17 @@ impl Questions {
                     .handle_leases(ledger.leases(), node::clock::now());
                 self.answer(*number, Answer::Kept(reply.clone()));
             }
-            Effect::Access(access::Effect::Changed { number, outcome }) => {
-                raft.note_settings(ledger);
-                self.answer(*number, Answer::OldKeys(*outcome));
-            }
-            Effect::Object(ledger::object::Effect::Changed { key, .. })
-                if key.at.vhost.as_str() == settings::migration::objects::VHOST =>
-            {
-                raft.note_settings(ledger);
+            Effect::Access(access::Effect::Changed { number, .. }) => {
+                self.answer(*number, Answer::Reached);
             }
             Effect::Answer { .. } | Effect::Edge(_) | Effect::Object(_) | Effect::Claim(_) => {}
         }
     }
 
     fn written(&mut self, effect: &tables::Effect, ledger: &Ledger, raft: &RaftHandle) {
-        let is_first = raft.tables().enabled().is_none();
+        let before = raft.tables();
         raft.set_tables(ledger.tables());
-        let is_migrated = settings::position(ledger.tables()).is_some();
-        let (number, outcome, paths, has_settings) = match effect {
+        let (number, outcome, paths) = match effect {
             tables::Effect::Written {
                 number,
                 path,
@@ -157,28 +147,18 @@ impl Questions {
                 } else {
                     &[]
                 };
-                let has_settings = !is_migrated && paths.iter().any(settings::migration::reads);
-                (number, outcome, paths, has_settings)
+                (number, outcome, paths)
             }
-            // The steps of the migration change no setting, so only the last one is announced.
             tables::Effect::Transacted {
                 number,
                 paths,
                 outcome,
-            } => {
-                let is_followed = |it: &Path| settings::follow::FOLLOWED.contains(&it.table());
-                (
-                    number,
-                    outcome,
-                    &paths[..],
-                    is_migrated && paths.iter().any(is_followed),
-                )
-            }
+            } => (number, outcome, &paths[..]),
         };
-        if has_settings {
-            raft.note_settings(ledger);
+        if settings::position(&before) != settings::position(ledger.tables()) {
+            raft.settings_changed().send_replace(());
         }
-        if is_first {
+        if before.enabled().is_none() {
             info!("replicated tables and leases are enabled");
             raft.announce(Update::All);
         }
@@ -194,7 +174,7 @@ impl Questions {
         self.observer
             .handle_leases(ledger.leases(), node::clock::now());
         raft.set_tables(ledger.tables());
-        raft.note_settings(ledger);
+        raft.settings_changed().send_replace(());
         raft.announce(Update::All);
     }
 }
@@ -231,10 +211,7 @@ impl RaftHandle {
             Answer::Written(Outcome::Full) => Err(Status::resource_exhausted(
                 "the replicated tables are full: delete recordings",
             )),
-            Answer::Written(Outcome::Conflict)
-            | Answer::Reached
-            | Answer::OldKeys(_)
-            | Answer::Kept(_) => Ok(false),
+            Answer::Written(Outcome::Conflict) | Answer::Reached | Answer::Kept(_) => Ok(false),
         }
     }
 
@@ -259,7 +236,7 @@ impl RaftHandle {
         self.until_enabled().await.ok()?;
         match self.ask_log(Question::Keep(keep)).await.ok()? {
             Answer::Kept(reply) => reply,
-            Answer::Reached | Answer::Written(_) | Answer::OldKeys(_) => None,
+            Answer::Reached | Answer::Written(_) => None,
         }
     }
 
@@ -323,15 +300,6 @@ impl RaftHandle {
             let _ = inputs.try_send(Input::Ask { question, answer });
         }
     }
-
-    /// The name of another member that answers with an incompatible release, and the reason.
-    async fn incompatible_member(&self) -> Option<(String, Mismatch)> {
-        let members = self.addresses().members().into_iter();
-        let others = members.filter(|(_, name, _)| name != self.name());
-        let asked = others
-            .map(async |(_, name, address)| Some((name, self.client().mismatch(&address?).await?)));
-        join_all(asked).await.into_iter().flatten().next()
-    }
 }
 
 /// The error for what needs tables or leases before they are enabled.
@@ -340,38 +308,18 @@ pub fn not_enabled() -> Status {
 }
 
 /// Enables increments, appends and presence when an edge first asks for them. Edges ask again until that has happened.
-///
-/// A running member of an unsupported release holds that back, because it would skip the new entries.
 pub async fn enable_rooms(raft: RaftHandle) {
     loop {
         raft.rooms_wanted().notified().await;
-        match raft.incompatible_member().await {
-            None => raft.tell_log(Question::EnableRooms),
-            Some((origin, why)) => {
-                warn!(origin, %why, "increments, appends and presence are not enabled yet");
-                tokio::time::sleep(ENABLE_EVERY).await;
-            }
-        }
+        raft.tell_log(Question::EnableRooms);
     }
 }
 
 /// Enables tables and leases when this origin leads, and then migrates the settings.
-///
-/// A member of 0.2.0 or older holds that back while it runs: a leader of 0.3.0 would pass it the new entries, which it
-/// would skip. A member that is down does not, because applications and jobs need leases.
 pub async fn enable(raft: RaftHandle, mut lead: watch::Receiver<Leadership>) {
-    let mut logged = None;
     while lead.wait_for(|lead| lead.here).await.is_ok() {
         if raft.tables().enabled().is_none() {
-            let blocker = raft.incompatible_member().await;
-            match &blocker {
-                None => drop(raft.ask_log(Question::Write(None)).await),
-                Some((origin, why)) if blocker != logged => {
-                    warn!(origin, %why, "replicated tables and leases are not enabled yet");
-                }
-                Some(_) => {}
-            }
-            logged = blocker;
+            drop(raft.ask_log(Question::Write(None)).await);
         }
         if raft.tables().enabled().is_some() {
             return super::settings::migrate(&raft, lead).await;

@@ -60,7 +60,7 @@ impl Orders {
 
     /// Whether a stream has a channel. Not recording is an ordinary setting there, and no problem.
     pub(super) fn has_channel(&self, key: &StreamKey) -> bool {
-        Channel::of(&self.raft.settings(), key).is_some()
+        Channel::of(&self.raft.tables(), key).is_some()
     }
 
     /// Whether a stream is a published rendition of a channel, and so is not recorded.

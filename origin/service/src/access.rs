@@ -1,30 +1,24 @@
 //! The access service: changes keys and bans.
 
-mod compat;
-
 use std::str::FromStr as _;
 
 use access::{Network, Pattern};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::access_change::Change as Asked;
 use fabric::v1::access_server::{self, AccessServer};
-use fabric::v1::{AccessBan, AccessChange, AccessChanged, AccessState, AccessWatch, IssueKey};
+use fabric::v1::{AccessBan, AccessChange, AccessChanged, IssueKey};
 use ledger::limits::TEXT_BYTES_MAX;
 use settings::ban::{self, Ban};
 use settings::key::{self, Change, Key, Named, PUBLISH, SecretHash};
 use tonic::{Request, Response, Status};
 
-use super::following::{self, Messages};
-use super::forward::is_forwarded;
 use crate::reports::Reports;
-use origin_raft::settings::compat::change_old_keys;
 use origin_raft::{RaftHandle, unix_seconds};
 
 /// The access service.
 #[derive(Clone)]
 pub struct Service {
     raft: RaftHandle,
-    following: following::Service,
     reports: Reports,
 }
 
@@ -35,12 +29,8 @@ const NAME_MAX: usize = 64;
 const SECONDS_MAX: u64 = 100 * 366 * 24 * 3600;
 
 impl Service {
-    pub const fn new(raft: RaftHandle, following: following::Service, reports: Reports) -> Self {
-        Self {
-            raft,
-            following,
-            reports,
-        }
+    pub const fn new(raft: RaftHandle, reports: Reports) -> Self {
+        Self { raft, reports }
     }
 
     pub fn server(self) -> AccessServer<Self> {
@@ -55,7 +45,8 @@ impl Service {
         }
         self.raft.barrier().await?;
         if !whom.contains('/') {
-            let is_known = key::exists(&self.raft.settings(), whom);
+            self.raft.until_migrated().await?;
+            let is_known = key::exists(&self.raft.tables(), whom);
             let unknown = || origin_raft::settings::refused(key::unknown(whom));
             return is_known.then_some(()).ok_or_else(unknown);
         }
@@ -92,16 +83,12 @@ impl Service {
     }
 
     fn position(&self) -> u64 {
-        settings::position(&self.raft.settings())
+        settings::position(&self.raft.tables())
             .unwrap_or_default()
             .0
     }
 
     async fn change_key(&self, change: Change, now: u64) -> Result<(), Status> {
-        if change_old_keys(&self.raft, settings::compat::old_change(change.clone())).await? {
-            return Ok(());
-        }
-        self.raft.until_migrated().await?;
         self.raft.transact(|it| key::change(it, &change, now)).await
     }
 
@@ -116,11 +103,8 @@ impl Service {
             newcomers_only,
             made_at: None,
         };
-        if !change_old_keys(&self.raft, settings::compat::old_ban(whom, &ban)).await? {
-            self.raft.until_migrated().await?;
-            let add = |draft: &mut settings::Draft<'_>| ban::add(draft, whom, &ban, now);
-            self.raft.transact(add).await?;
-        }
+        let add = |draft: &mut settings::Draft<'_>| ban::add(draft, whom, &ban, now);
+        self.raft.transact(add).await?;
         match (seconds, newcomers_only) {
             (0, true) => tracing::info!(whom, "ban lifted by an operator"),
             (0, false) => tracing::info!(whom, "kicked by an operator"),
@@ -132,36 +116,18 @@ impl Service {
 
 #[tonic::async_trait]
 impl access_server::Access for Service {
-    type WatchStream = Messages<AccessState>;
-
-    async fn watch(
-        &self,
-        request: Request<AccessWatch>,
-    ) -> Result<Response<Self::WatchStream>, Status> {
-        (self.following).stream(request.get_ref().have, compat::states)
-    }
-
     async fn change(
         &self,
         request: Request<AccessChange>,
     ) -> Result<Response<AccessChanged>, Status> {
-        // An origin of 0.4.0 forwards its changes to the leader, and asks the edges itself. Last needed for release 0.4.0.
-        let is_forwarded = is_forwarded(request.metadata());
         let now = unix_seconds();
         match request.into_inner().change {
             Some(Asked::Ban(ban)) => {
-                if !is_forwarded {
-                    self.check_bannable(&ban).await?;
-                }
+                self.check_bannable(&ban).await?;
                 self.ban(&ban, now).await?;
             }
             Some(Asked::Issue(asked)) => {
-                let is_of_old_channel = is_forwarded
-                    && !self.raft.is_migrated()
-                    && settings::compat::is_reserved(&asked.name);
-                if !is_of_old_channel {
-                    check_name(&asked.name)?;
-                }
+                check_name(&asked.name)?;
                 self.change_key(Change::Issue(key(asked, now)?), now)
                     .await?;
             }
@@ -180,10 +146,7 @@ impl access_server::Access for Service {
             }
         }
         let changed = self.position();
-        let unconfirmed = match is_forwarded {
-            true => Vec::new(),
-            false => self.reports.unconfirmed(changed).await,
-        };
+        let unconfirmed = self.reports.unconfirmed(changed).await;
         Ok(Response::new(AccessChanged {
             changed,
             unconfirmed,

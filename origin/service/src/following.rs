@@ -35,15 +35,10 @@ pub struct Service {
 
 /// What an edge is told about the origin, beside the rows.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) struct Flags {
-    pub(super) is_behind: bool,
-    pub(super) is_read_only: bool,
+struct Flags {
+    is_behind: bool,
+    is_read_only: bool,
 }
-
-/// Makes the messages that bring an edge from one copy, or from none, to another.
-pub(super) type Encode<M> = fn(Option<&Tables>, &Tables, Flags) -> Vec<M>;
-
-pub(super) type Messages<M> = Pin<Box<dyn Stream<Item = Result<M, Status>> + Send>>;
 
 impl Service {
     pub fn new(raft: RaftHandle, lead: watch::Receiver<Leadership>, limits: &Limits) -> Self {
@@ -55,30 +50,7 @@ impl Service {
         SettingsServer::new(self).max_encoding_message_size(GRPC_MESSAGE_MAX)
     }
 
-    /// The stream for an edge whose copy is at the position `have`.
-    pub(super) fn stream<M: Send + 'static>(
-        &self,
-        have: u64,
-        encode: Encode<M>,
-    ) -> Result<Response<Messages<M>>, Status> {
-        self.raft.running()?;
-        let slot = self.slots.take()?;
-        let ((sender, messages), this) = (mpsc::channel(MESSAGES_AHEAD), self.clone());
-        node::task::spawn(async move {
-            tokio::select! {
-                () = this.send(LogIndex(have), encode, &sender) => {}
-                () = sender.closed() => {}
-            }
-        });
-        Ok(slot.respond(ReceiverStream::new(messages)))
-    }
-
-    async fn send<M>(
-        mut self,
-        have: LogIndex,
-        encode: Encode<M>,
-        to: &mpsc::Sender<Result<M, Status>>,
-    ) {
+    async fn send(mut self, have: LogIndex, to: &mpsc::Sender<Result<SettingsRows, Status>>) {
         // The edge must not miss a channel that became private a moment ago, nor return to an older copy.
         if !self.lead.borrow().may_be_behind() {
             let _ = tokio::time::timeout(BARRIER_TIMEOUT, self.raft.barrier()).await;
@@ -91,8 +63,8 @@ impl Service {
                 is_behind: self.lead.borrow_and_update().may_be_behind(),
                 is_read_only: fault.is_some_and(|it| it.is_read_only()),
             };
-            let now = Arc::new(self.raft.settings().part(&FOLLOWED));
-            // Before the origin has read its log, it would say that there are no settings.
+            let now = Arc::new(self.raft.tables().part(&FOLLOWED));
+            // Before the origin has read its log and the migration is complete, it would say that there are no settings.
             if let Some(position) = settings::position(&now) {
                 let has_same = (position == have && have.0 != 0).then_some(&now);
                 let before = sent.as_ref().map(|it| &it.0).or(has_same);
@@ -100,7 +72,7 @@ impl Service {
                     *old == flags && follow::are_same(tables, &now)
                 };
                 if !sent.as_ref().is_some_and(is_sent) {
-                    for message in encode(before.map(Arc::as_ref), &now, flags) {
+                    for message in rows(before.map(Arc::as_ref), &now, flags) {
                         if to.send(Ok(message)).await.is_err() {
                             return;
                         }
@@ -119,13 +91,22 @@ impl Service {
 
 #[tonic::async_trait]
 impl settings_server::Settings for Service {
-    type FollowStream = Messages<SettingsRows>;
+    type FollowStream = Pin<Box<dyn Stream<Item = Result<SettingsRows, Status>> + Send>>;
 
     async fn follow(
         &self,
         request: Request<SettingsWanted>,
     ) -> Result<Response<Self::FollowStream>, Status> {
-        self.stream(request.get_ref().have, rows)
+        self.raft.running()?;
+        let (slot, have) = (self.slots.take()?, LogIndex(request.get_ref().have));
+        let ((sender, messages), this) = (mpsc::channel(MESSAGES_AHEAD), self.clone());
+        node::task::spawn(async move {
+            tokio::select! {
+                () = this.send(have, &sender) => {}
+                () = sender.closed() => {}
+            }
+        });
+        Ok(slot.respond(ReceiverStream::new(messages)))
     }
 }
 

@@ -22,7 +22,7 @@ pub(super) fn leader(
 ) -> Result<Origin, Status> {
     match refused {
         Refused::Status(status) => Err(status),
-        Refused::Leads(leader) if is_forwarded(came) => {
+        Refused::Leads(leader) if came.contains_key(FORWARDED) => {
             Err(Status::unavailable(format!("node {leader} leads")))
         }
         Refused::Leads(leader) => {
@@ -32,11 +32,6 @@ pub(super) fn leader(
             Ok(raft.client().origin(&address))
         }
     }
-}
-
-/// Whether another origin has forwarded the request.
-pub(super) fn is_forwarded(came: &MetadataMap) -> bool {
-    came.contains_key(FORWARDED)
 }
 
 /// The message, marked as forwarded.

@@ -214,7 +214,7 @@ impl Service {
 
     /// The rules that apply to a channel.
     pub async fn of_channel(&self, name: &ChannelName, known: &Known) -> Rules {
-        let own = rule::own(&self.raft.settings(), name);
+        let own = rule::own(&self.raft.tables(), name);
         self.load();
         drop(self.schedule(None).await);
         Rules::of(name, &self.state().scheduler, &own, known)

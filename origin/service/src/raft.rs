@@ -102,7 +102,6 @@ impl Raft for Service {
         request: Request<Streaming<RaftBatch>>,
     ) -> Result<Response<RaftTaken>, Status> {
         let _slot = self.exchanges.take()?;
-        let caller = node::link::caller_version(request.metadata());
         let mut incoming = request.into_inner();
         let Some(first) = first_message(&mut incoming).await? else {
             return Err(Status::invalid_argument("the hello is missing"));
@@ -123,7 +122,6 @@ impl Raft for Service {
                     "a second hello, or too many messages in one batch",
                 ));
             }
-            origin_raft::settings::compat::refuse_old(&self.raft, caller)?;
             let messages = batch.messages;
             let fault = fault.clone();
             self.raft

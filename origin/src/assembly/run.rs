@@ -146,8 +146,7 @@ impl Origin {
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
         let following = service::following::Service::new(raft.clone(), lead.clone(), limits);
-        let access =
-            service::access::Service::new(raft.clone(), following.clone(), reports.clone());
+        let access = service::access::Service::new(raft.clone(), reports.clone());
         let recordings =
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
         let scripts =

@@ -2,25 +2,22 @@
 
 use std::time::Duration;
 
-use ledger::access::Change;
 use ledger::tables::Transaction;
 use tokio::sync::watch;
 use tonic::Status;
 use tracing::{debug, info};
 
-use super::compat::OldOrigins;
 use super::refused;
 use crate::tables::Question;
 use crate::{Leadership, RaftHandle};
 
-/// The pause after an attempt that had to wait or has failed.
+/// The pause after an attempt that has failed.
 const AGAIN: Duration = Duration::from_millis(250);
 
 /// Migrates the settings when this origin leads. A new cluster migrates its empty settings, too.
 pub async fn migrate(raft: &RaftHandle, mut lead: watch::Receiver<Leadership>) {
-    let mut old_origins = OldOrigins::default();
     while lead.wait_for(|lead| lead.here).await.is_ok() {
-        match attempt(raft, &mut old_origins).await {
+        match attempt(raft).await {
             Ok(true) => return,
             Ok(false) => {}
             Err(why) => debug!(why = why.message(), "the settings are migrated later"),
@@ -30,12 +27,9 @@ pub async fn migrate(raft: &RaftHandle, mut lead: watch::Receiver<Leadership>) {
 }
 
 /// Returns whether the migration is complete.
-async fn attempt(raft: &RaftHandle, old_origins: &mut OldOrigins) -> Result<bool, Status> {
+async fn attempt(raft: &RaftHandle) -> Result<bool, Status> {
     raft.barrier().await?;
     if raft.read(|it| it.transactions_enabled()).await?.is_none() {
-        if old_origins.remain(raft).await {
-            return Ok(false);
-        }
         let first = Question::Transaction(Transaction::default());
         raft.ask_to_write(first).await?;
     }
@@ -53,7 +47,7 @@ async fn attempt(raft: &RaftHandle, old_origins: &mut OldOrigins) -> Result<bool
         info!("the settings have the format of release 0.5.0");
     }
     if has_old_keys {
-        raft.ask_log(Question::OldKeys(Change::Clear)).await?;
+        raft.ask_log(Question::ClearOldKeys).await?;
     }
     Ok(true)
 }

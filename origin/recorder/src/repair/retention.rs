@@ -31,8 +31,12 @@ impl Repair {
     /// The age at which a stream's segments are removed; 0 keeps them. Its channel takes precedence over the configuration.
     pub fn max_age(&self, key: &StreamKey) -> Duration {
         let setup = &self.0.setup;
+        // Before the migration, a channel that keeps its recording longer is not known.
+        if !setup.raft.is_migrated() {
+            return Duration::ZERO;
+        }
         let of_channel =
-            Channel::of(&setup.raft.settings(), key).and_then(|it| it.settings.keep_seconds);
+            Channel::of(&setup.raft.tables(), key).and_then(|it| it.settings.keep_seconds);
         of_channel.map_or(setup.rules.of(key).max_age, Duration::from_secs)
     }
 
@@ -41,7 +45,7 @@ impl Repair {
         let setup = &self.0.setup;
         let is_limited = |(_, channel): (&str, Channel)| channel.settings.keep_seconds > Some(0);
         setup.rules.any(|rule| !rule.max_age.is_zero())
-            || setup.raft.settings().rows().any(is_limited)
+            || setup.raft.tables().rows().any(is_limited)
     }
 
     async fn time_of_cluster(&self) -> Option<u64> {
@@ -91,12 +95,13 @@ impl Repair {
             Step::Barrier => self.0.setup.raft.barrier().await?,
             Step::ReadStreams => {
                 let digests = self.digests(Depth::Changed).await?;
-                let tables = self.0.setup.raft.settings();
+                let tables = self.0.setup.raft.tables();
                 let streams = digests.iter().map(|(key, digest)| Stream {
                     key: key.clone(),
                     digest: *digest,
                     max_age: self.max_age(key),
-                    uses_trash: Channel::of(&tables, key).is_some(),
+                    uses_trash: settings::position(&tables).is_none()
+                        || Channel::of(&tables, key).is_some(),
                 });
                 return Ok(Answer::Streams(streams.collect()));
             }

@@ -74,9 +74,6 @@ pub const PEER_TAG_MAX: usize = 64;
 /// Peers in one message of news. Each has at most a few hundred bytes.
 pub const PEER_NEWS_MAX: usize = 1024;
 
-/// Keys of operators in one message: they have at most some kilobytes each.
-pub const ACCESS_KEYS_MAX: usize = 1000;
-
 /// Members of groups, or new neighbours of members, in one message. Each has at most 120 bytes.
 pub const GROUP_NEWS_MAX: usize = 1024;
 

@@ -29,7 +29,6 @@ pub mod broadcast;
 pub mod channel;
 pub mod chat;
 mod command;
-pub mod compat;
 pub mod deployment;
 pub mod durable;
 pub mod follow;

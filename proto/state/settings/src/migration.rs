@@ -10,7 +10,7 @@
 //! | deployments | [hidden shared objects](objects) |
 //!
 //! The first transaction freezes the old keys. Each of the [`steps`] then moves whole items, and the last one writes the
-//! [position](crate::position). So any leader can continue an interrupted migration. Until then, readers use [`preview`].
+//! [position](crate::position). So any leader can continue an interrupted migration. Until then, origins serve no settings.
 
 pub mod objects;
 
@@ -18,8 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use access::channel::ChannelName;
 use ledger::Snapshot;
-use ledger::tables::{Draft, Path, Schema, Tables, Transaction};
-use model::LogIndex;
+use ledger::tables::{Draft, Tables, Transaction};
 use recording::broadcast::Visibility;
 use recording::sessions::Unlabelled;
 use serde::{Deserialize, Serialize};
@@ -31,7 +30,6 @@ use crate::key::{Key, Named, SecretHash};
 use crate::link::{self, Link};
 use crate::poster::Poster;
 use crate::row::json_table;
-use crate::upload::Chunk;
 use crate::{Refusal, broadcast, record, rule};
 
 /// A step ends with the item that crosses this size. An entry has at most 512 KiB.
@@ -68,7 +66,7 @@ json_table!(OldLabel, "channel-links");
 
 /// What a key meant whose name was that of a channel, a colon and a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Reserved<'a> {
+enum Reserved<'a> {
     /// The channel exists. The key's hash changed with the texts and the poster.
     Revision,
     Private,
@@ -77,7 +75,7 @@ pub(crate) enum Reserved<'a> {
 }
 
 impl<'a> Reserved<'a> {
-    pub(crate) fn of(key_name: &'a str) -> Option<(ChannelName, Self)> {
+    fn of(key_name: &'a str) -> Option<(ChannelName, Self)> {
         let (channel, role) = key_name.split_once(':')?;
         let role = match role.split_once('-') {
             None if role == "revision" => Self::Revision,
@@ -88,20 +86,6 @@ impl<'a> Reserved<'a> {
         };
         Some((channel.parse().ok()?, role))
     }
-}
-
-/// Whether a write to this row changes the [`preview`].
-#[must_use]
-pub fn reads(path: &Path) -> bool {
-    let tables = [
-        OldChannel::TABLE,
-        OldLabel::TABLE,
-        Chunk::TABLE,
-        record::Command::TABLE,
-        rule::Row::TABLE,
-        rule::RestoredAt::TABLE,
-    ];
-    tables.contains(&path.table())
 }
 
 /// The transactions that remain, in order. The caller gives each its number.
@@ -123,25 +107,6 @@ pub fn steps(state: &Snapshot) -> Result<Vec<Transaction>, Refusal> {
     objects::add_deployments(&mut steps, state);
     steps.item().overwrite("", &Position);
     steps.finish()
-}
-
-/// The tables as the migration will leave them. Their position is the last change of the old keys, as origins of 0.4.0 report it.
-///
-/// # Errors
-/// As [`steps`].
-pub fn preview(state: &Snapshot) -> Result<Tables, Refusal> {
-    let position = state.access().changed();
-    Ok(apply(state.tables().clone(), &steps(state)?, position))
-}
-
-/// All rows get one version, so that two previews differ only where the settings do.
-pub(crate) fn apply(mut tables: Tables, steps: &[Transaction], position: LogIndex) -> Tables {
-    for step in steps {
-        tables.transact(step, LogIndex(1));
-    }
-    let path = Path::new(format!("{}/", Position::TABLE));
-    tables.copy_row(&path, position, Some(Position.encode()));
-    tables
 }
 
 impl From<&ledger::access::Key> for Key {
@@ -167,7 +132,7 @@ pub(crate) struct Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
-    pub(crate) fn new(tables: &'a Tables) -> Self {
+    fn new(tables: &'a Tables) -> Self {
         Self {
             tables,
             done: Vec::new(),
@@ -184,14 +149,14 @@ impl<'a> Steps<'a> {
         &mut self.open
     }
 
-    pub(crate) fn finish(self) -> Result<Vec<Transaction>, Refusal> {
+    fn finish(self) -> Result<Vec<Transaction>, Refusal> {
         let too_large = |why| Refusal::Invalid(format!("a setting is too large to convert: {why}"));
         let drafts = self.done.into_iter().chain([self.open]);
         drafts.map(|it| it.finish().map_err(too_large)).collect()
     }
 
     /// Adds the keys, the links and the channels. A reserved name makes a channel even without a row, so none loses its privacy.
-    pub(crate) fn add_keys<'k>(&mut self, keys: impl Iterator<Item = (&'k str, Key)>) {
+    fn add_keys<'k>(&mut self, keys: impl Iterator<Item = (&'k str, Key)>) {
         let old_rows = self.tables.keys::<OldChannel>("");
         let mut channels: BTreeSet<ChannelName> = old_rows.flat_map(str::parse).collect();
         let (mut private, mut named) = (BTreeSet::new(), Vec::new());

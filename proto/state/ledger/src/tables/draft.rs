@@ -101,18 +101,6 @@ impl<'a> Draft<'a> {
         Ok(transaction)
     }
 
-    /// The changes as separate entries, for a log that has no transactions yet.
-    // Last needed for release 0.4.0.
-    #[must_use]
-    pub fn into_writes(self) -> Vec<Write> {
-        let write = |(path, value)| Write {
-            version: self.base.version(&path),
-            path,
-            value,
-        };
-        self.changes.into_iter().map(write).collect()
-    }
-
     fn require(&mut self, path: Path) {
         self.bytes += path.text.len() + NUMBERS_BYTES;
         self.conditions.insert(Condition::row(self.base, path));

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use proptest::prelude::*;
 
 use super::*;
-use crate::compat::{OldOrigin, keys_for_old_edge};
 use crate::follow::{self, Receiver};
 use crate::link::Link;
 
@@ -90,13 +89,13 @@ proptest! {
         ..ProptestConfig::default()
     })]
 
-    /// Several changes may pass between two messages. The second copy goes through the keys of 0.4.0, there and back.
+    /// Several changes may pass between two messages.
     #[test]
     fn a_copy_that_follows_the_changes_equals_a_new_copy(
         rounds in proptest::collection::vec(proptest::collection::vec((0u8..9, 0u8..6), 1..4), 1..30),
     ) {
         let (mut log, mut sent) = (Log::migrated(), Tables::default());
-        let (mut receiver, mut old) = (Receiver::new(Arc::default()), OldOrigin::default());
+        let mut receiver = Receiver::new(Arc::default());
         for round in rounds {
             for (what, number) in round {
                 change(&mut log, what, number);
@@ -105,34 +104,7 @@ proptest! {
             let copy = messages.find_map(|it| receiver.handle(it)).unwrap();
             prop_assert!(follow::are_same(&copy, &copy_of(log.tables())));
             prop_assert_eq!(access(&copy), access(log.tables()));
-
-            let (set, revoked) = keys_for_old_edge(&sent, log.tables());
-            old.keys.extend(set.into_iter().map(|it| (it.name, it.key)));
-            old.keys.retain(|name, _| !revoked.contains(name));
-            prop_assert_eq!(access(&old.tables().unwrap()), access(log.tables()));
             sent = log.tables().clone();
         }
-    }
-}
-
-#[test]
-fn an_edge_shows_only_the_card_of_the_revision_that_it_knows() {
-    let mut old = OldOrigin::default();
-    let revision = Key {
-        hash: SecretHash([1; 32]),
-        ..Key::default()
-    };
-    old.keys.insert("a:revision".into(), revision);
-    for (revision, title, missing) in [
-        ("0202020202020202", "", 1),
-        ("0101010101010101", "Secret", 0),
-    ] {
-        let card = format!(r#"{{"title": "Secret", "poster": null, "revision": "{revision}"}}"#);
-        old.handle_card(name("a"), card.as_bytes());
-        let row: Channel = old.tables().unwrap().get("a").row.unwrap();
-        assert_eq!(
-            (row.settings.title.as_str(), old.missing_cards().len()),
-            (title, missing)
-        );
     }
 }

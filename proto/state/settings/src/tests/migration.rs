@@ -4,8 +4,8 @@ use ledger::access::Change as OldChange;
 use ledger::tables::{Entry, Schema, Write};
 
 use super::*;
-use crate::migration::{OldChannel, OldLabel, OldTexts, preview, steps};
-use crate::{ban, compat, link, position, record};
+use crate::migration::{OldChannel, OldLabel, OldTexts, steps};
+use crate::{ban, link, position, record};
 
 fn write<R: Schema>(log: &mut Log, key: &str, row: &R) {
     let write = Some(Write::new(key, LogIndex(0), Some(row)));
@@ -19,6 +19,22 @@ fn change_keys(log: &mut Log, change: OldChange) {
         now,
         change,
     }));
+}
+
+/// The key's secret is its name.
+fn old_key(name: &str, public: &str) -> OldChange {
+    let key = ledger::access::Key {
+        hash: hash(name).0,
+        may: key::PUBLISH,
+        on: String::new(),
+        public: public.to_owned(),
+        issued: NOW,
+        until: None,
+        former: None,
+        at_once: 0,
+    };
+    let name = name.to_owned();
+    OldChange::Issue { name, key }
 }
 
 /// The private channel `a` with everything, half a channel `b`, and enough keys for several steps.
@@ -57,11 +73,12 @@ fn old_log() -> Log {
         "a:preview-2",
         "b:private",
     ];
-    let keys = reserved.map(|it| issue(it, "")).into_iter();
-    let keys = keys.chain([issue("channel-a", "live/a"), issue("spare", "live/a")]);
-    let others = (0..300).map(|it| issue(&format!("k{it:03}"), &format!("x/{}", "x".repeat(900))));
+    let keys = reserved.map(|it| old_key(it, "")).into_iter();
+    let keys = keys.chain([old_key("channel-a", "live/a"), old_key("spare", "live/a")]);
+    let others =
+        (0..300).map(|it| old_key(&format!("k{it:03}"), &format!("x/{}", "x".repeat(900))));
     for change in keys.chain(others) {
-        change_keys(&mut log, compat::old_change(change));
+        change_keys(&mut log, change);
     }
     let (whom, until, newcomers_only) = ("10.0.0.0/8".into(), NOW + 9, false);
     change_keys(
@@ -122,23 +139,17 @@ fn a_channel_is_gathered_from_all_its_stores() {
 }
 
 #[test]
-fn a_migration_that_is_interrupted_after_any_step_shows_the_same_and_ends_the_same() {
+fn a_migration_that_is_interrupted_after_any_step_ends_the_same() {
     let old = old_log();
-    let (state, changed) = (old.0.freeze(), old.0.access().changed());
-    let (expected, count) = (
-        describe(&preview(&state).unwrap()),
-        steps(&state).unwrap().len(),
-    );
+    let mut whole = old.clone();
+    whole.migrate(usize::MAX);
+    let expected = describe(whole.tables());
+    let count = steps(&old.0.freeze()).unwrap().len();
     assert!(count >= 3, "{count}");
     for done in 0..count {
         let mut log = old.clone();
         log.migrate(done);
         assert_eq!(position(log.tables()), None);
-        let shown = preview(&log.0.freeze()).unwrap();
-        assert_eq!(
-            (describe(&shown), position(&shown)),
-            (expected.clone(), Some(changed))
-        );
         log.migrate(usize::MAX);
         assert_eq!(describe(log.tables()), expected, "after {done} steps");
         assert_eq!(position(log.tables()), Some(log.0.applied()));

@@ -1,13 +1,11 @@
 //! Rehearsals, and the broadcasts around them.
 
-use ledger::tables::Tables;
 use model::Epoch;
 use recording::broadcast::{Observation, Presence, Visibility};
 
 use super::{Change, Changes, Log, NOW, name};
 use crate::broadcast::{self, Setup};
-use crate::link::Link;
-use crate::{compat, stage};
+use crate::stage;
 
 const SETUP: Setup = Setup {
     log: 7,
@@ -81,39 +79,4 @@ fn a_manual_start_does_not_interrupt_a_running_show() {
     assert!(!log.row("a").settings.rehearsal);
     log.see(1, Presence::Left);
     assert!(log.returns_after(61, false));
-}
-
-#[test]
-fn an_earlier_edge_knows_a_rehearsal_as_a_private_channel_without_links() {
-    let mut log = Log::migrated();
-    log.create("a", false);
-    for (id, is_preview) in [("1", false), ("2", true)] {
-        let link = Link {
-            is_preview,
-            ..Link::default()
-        };
-        let id = id.to_owned();
-        log.change("a", &Change::AddLink { id, link }).unwrap();
-    }
-    let sent = |before: &Tables, after: &Tables| {
-        let (set, revoked) = compat::keys_for_old_edge(before, after);
-        let set = set.into_iter().map(|it| it.name);
-        let set = Vec::from_iter(set.filter(|it| it.starts_with("a:") && it != "a:revision"));
-        (set.join(" "), revoked.join(" "))
-    };
-    let live = log.tables().clone();
-    log.set_stage(Some(true), None);
-    let rehearsal = log.tables();
-    assert_eq!(
-        sent(&live, rehearsal),
-        ("a:private".into(), "a:link-1".into())
-    );
-    assert_eq!(
-        sent(&Tables::default(), rehearsal).0,
-        "a:private a:preview-2"
-    );
-    assert_eq!(
-        sent(rehearsal, &live),
-        ("a:link-1".into(), "a:private".into())
-    );
 }
