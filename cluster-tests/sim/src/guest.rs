@@ -262,10 +262,7 @@ impl Guest {
         if let Action::Vote { voter, .. } = operation.action {
             let is_open = matches!(
                 result,
-                Operated::Undecided
-                    | Operated::NotSubscribed
-                    | Operated::Unavailable
-                    | Operated::Unsupported
+                Operated::Undecided | Operated::NotSubscribed | Operated::Unavailable
             );
             if is_open && self.is_durable {
                 self.unsettled.insert(number, (operation, false));
@@ -286,10 +283,7 @@ impl Guest {
                     }
                 }
             }
-            Operated::Unavailable
-            | Operated::Unsupported
-            | Operated::NotSubscribed
-            | Operated::Undecided => {
+            Operated::Unavailable | Operated::NotSubscribed | Operated::Undecided => {
                 if self.is_durable {
                     self.unsettled.insert(number, (operation, false));
                 } else if *result == Operated::Undecided {

@@ -137,10 +137,9 @@ impl Chats {
                 Operated::Number(added) => is_new = f64::from(added) > 0.0,
                 Operated::WrongType => return Err(Refusal::PollClosed),
                 Operated::Full(why) => return Err(Refusal::Full(why)),
-                Operated::NotSubscribed
-                | Operated::Unsupported
-                | Operated::Unavailable
-                | Operated::Undecided => return Err(Refusal::Unavailable),
+                Operated::NotSubscribed | Operated::Unavailable | Operated::Undecided => {
+                    return Err(Refusal::Unavailable);
+                }
             }
         }
         Ok(is_new)

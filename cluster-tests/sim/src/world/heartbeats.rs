@@ -16,7 +16,7 @@ const PASSED_ON_WITHIN: Duration = Duration::from_millis(500);
 const COMMITTED_WITHIN: Duration = Duration::from_millis(100);
 
 impl World {
-    /// An edge of 0.4.0 and an edge in an origin's process send no heartbeats. Their open link renews their lease.
+    /// An edge in an origin's process sends no heartbeats. The open link renews its lease.
     pub(super) const fn sends_heartbeats(&self, edge: usize) -> bool {
         self.options.seed.wrapping_add(edge as u64) % 5 != 4
     }

@@ -85,10 +85,6 @@ impl World {
             Output::RoomsWanted => {
                 if let Some(member) = &mut self.origins[place].member {
                     member.handle_proposal(&ledger::Command::Room(ledger::room::Entry::Enable));
-                    // Votes need an extended log, which begins with the first transaction.
-                    let nothing = ledger::tables::Draft::new(&Default::default()).finish();
-                    let nothing = nothing.unwrap().numbered(1);
-                    member.handle_proposal(&ledger::Command::Transaction(nothing));
                 }
             }
             Output::Discarded(_) | Output::Read(_) => {}

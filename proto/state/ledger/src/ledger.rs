@@ -287,13 +287,6 @@ impl Ledger {
         self.rooms.enabled()
     }
 
-    /// Whether edges may propose the requests that release 0.4.0 lacks. The first transaction shows that all origins
-    /// [know](crate::command::KNOWN) them.
-    #[must_use]
-    pub fn is_extended(&self) -> bool {
-        self.transactions.enabled().is_some()
-    }
-
     /// The lost edges whose clients are still present in objects.
     #[must_use]
     pub const fn orphans(&self) -> &BTreeSet<EdgeLife> {

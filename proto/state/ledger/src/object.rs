@@ -53,8 +53,7 @@ pub enum Request {
         have: Option<(Epoch, Version)>,
     },
     /// As [`Self::Open`], for subscribers that may only read. If there is no such object, the edge gets a *vacant* one: an empty
-    /// placeholder that takes nothing of the writers' quotas, and whose kind the first writer overrules. Edges propose this request
-    /// only when the log is [extended](crate::Ledger::is_extended).
+    /// placeholder that takes nothing of the writers' quotas, and whose kind the first writer overrules.
     Watch {
         /// The object.
         key: ObjectKey,

@@ -50,7 +50,6 @@ mod answers;
 mod applied;
 mod barriers;
 mod batches;
-mod compat;
 mod departed;
 mod events;
 mod following;
@@ -148,7 +147,6 @@ pub struct Replica {
     parts: Parts,
     probe: probing::Probe,
     operations: operations::Operations,
-    extensions: compat::Extensions,
     recalls: following::Recalls,
     /// The followers have been sent [`Mark::Stalled`].
     is_stalled: bool,
@@ -216,7 +214,6 @@ impl Replica {
             parts: Parts::default(),
             probe: probing::Probe::default(),
             operations: operations::Operations::default(),
-            extensions: compat::Extensions::default(),
             recalls: following::Recalls::default(),
             is_stalled: false,
             uses_waiting: 0,
@@ -301,7 +298,6 @@ impl Replica {
         self.parts = Parts::default();
         self.barriers.interrupted();
         self.probe.interrupted();
-        self.extensions.interrupted();
         self.recalls.is_asking = false;
     }
 
@@ -362,19 +358,12 @@ impl Replica {
                 self.recalled(after, complete_after, &messages);
                 Ok(())
             }
-            ToEdge::Extended
-            | ToEdge::Barrier {
-                id: crate::wire::EXTENSIONS_PROBE,
-            } => {
-                self.handle_extensions(message == ToEdge::Extended, now);
-                Ok(())
-            }
             ToEdge::Barrier { id } => self.barrier_passed(id, now),
             ToEdge::Leader(leader) => {
                 self.leader_is(leader, now);
                 Ok(())
             }
-            ToEdge::Leaving => Ok(()),
+            ToEdge::Leaving | ToEdge::Extended => Ok(()),
         }
     }
 

@@ -77,15 +77,14 @@ pub enum Action {
         /// The oldest items are dropped beyond this length, and beyond the limits of a slot.
         max: u32,
     },
-    /// Removes the items that match a pattern from the list in a slot. Edges propose this action only when the log is
-    /// [extended](crate::Ledger::is_extended).
+    /// Removes the items that match a pattern from the list in a slot.
     Remove {
         /// The slot.
         slot: SlotName,
         /// An object matches the items that have all its properties. Any other value matches the items that equal it.
         pattern: SlotValue,
     },
-    /// Sets or removes a slot, whatever its version is. Only for an extended log, like the two actions below.
+    /// Sets or removes a slot, whatever its version is.
     Put {
         /// The slot.
         slot: SlotName,
@@ -178,14 +177,6 @@ impl Action {
     /// Whether the edge must have the object open.
     pub(crate) const fn needs_open(&self) -> bool {
         !matches!(self, Self::Leave | Self::Depart | Self::Adopt)
-    }
-
-    /// Whether only an [extended](crate::Ledger::is_extended) log knows the action.
-    pub(crate) const fn is_extension(&self) -> bool {
-        matches!(
-            self,
-            Self::Remove { .. } | Self::Put { .. } | Self::Vote { .. } | Self::EndPoll(_)
-        )
     }
 }
 

@@ -63,7 +63,7 @@ pub enum Output {
         /// To be passed back. Unique in this process only: make it unique in the cluster.
         ctx: u64,
     },
-    /// An edge waits for [operations](crate::room). Propose [`Enable`](crate::room::Entry::Enable) if all origins know them.
+    /// An edge waits for [operations](crate::room). Propose [`Enable`](crate::room::Entry::Enable).
     RoomsWanted,
     /// End the attachment. [`handle_detach`](Watchers::handle_detach) need not be called.
     Refuse {
@@ -214,7 +214,7 @@ impl Watchers {
             }
             ToOrigin::Barrier {
                 id: EXTENSIONS_PROBE,
-            } if ledger.is_extended() => self.answer(id, &ToEdge::Extended),
+            } => self.answer(id, &ToEdge::Extended),
             ToOrigin::EnableRooms => {
                 self.outputs.push_back(Output::RoomsWanted);
                 Ok(())
@@ -303,7 +303,7 @@ impl Watchers {
     }
 
     /// The edges whose leases are renewed: those that were heard since the last call. The link of an edge that has lost power
-    /// stays open until a ping fails. Edges in this process and edges of 0.4.0 send no heartbeats, so their open link counts.
+    /// stays open until a ping fails. Edges in this process send no heartbeats, so their open link counts.
     pub fn take_contacts(&mut self) -> Vec<EdgeLife> {
         let attached = self.attached.iter();
         let heard = attached.filter(|(_, id)| self.is_heard.get_mut(id).is_none_or(std::mem::take));

@@ -14,8 +14,8 @@ use crate::name::LogName;
 /// The ID of a [barrier](ToOrigin::Barrier) that asks for [`ToEdge::Rooms`].
 pub const ROOMS_PROBE: u64 = u64::MAX;
 
-/// The ID of a [barrier](ToOrigin::Barrier) that asks for [`ToEdge::Extended`]. While the log is not extended, and at an origin
-/// of release 0.4.0, it is an ordinary barrier.
+/// The ID of a [barrier](ToOrigin::Barrier) by which an edge of 0.5.0 asks whether it may propose removals, votes and
+/// watches. That edge refuses them unless the answer is [`ToEdge::Extended`].
 pub const EXTENSIONS_PROBE: u64 = u64::MAX - 1;
 
 /// A place in the sequence of an object's messages.
@@ -144,7 +144,7 @@ pub enum ToEdge {
         /// The effects of all entries up to this one have been sent.
         index: LogIndex,
     },
-    /// The answer to [`EXTENSIONS_PROBE`] if the log is [extended](crate::Ledger::is_extended).
+    /// The answer to [`EXTENSIONS_PROBE`].
     Extended,
     /// The answer to [`ToOrigin::Recall`]. It includes all entries whose effects have been sent.
     Recalled {

@@ -133,7 +133,7 @@ impl Restored {
 /// What a member's shell must do, in order.
 #[derive(Clone, Debug)]
 pub enum Output {
-    /// An edge waits for operations on objects. Propose [`ledger::room::Entry::Enable`] if all members know them.
+    /// An edge waits for operations on objects. Propose [`ledger::room::Entry::Enable`].
     RoomsWanted,
     /// Deliver this to that member's [`handle_peer`](crate::Member::handle_peer). It may be lost;
     /// it must not overtake an earlier one to the same member.

@@ -30,7 +30,7 @@ pub struct Origin {
 pub struct View {
     /// The member that reports.
     pub origin: Origin,
-    /// Unknown before the member has received a state, and if it runs 0.3.0.
+    /// Unknown before the member has received a state.
     pub log: LogName,
     /// Whether a majority follows a leader.
     pub has_leader: bool,

@@ -51,7 +51,7 @@ impl Cause {
         }
     }
 
-    /// The description for people. Clients of release 0.3.0 compare these sentences, so they never change.
+    /// The description for people.
     #[must_use]
     pub const fn description(self) -> &'static str {
         match self {

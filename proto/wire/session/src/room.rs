@@ -5,7 +5,7 @@
 //! | `selvageRooms: 1` in `NetConnection.Connect.Success` | edge | it has everything below |
 //! | `selvage.increment(object, slot, by, number, first)` | client | the result's `value` is the new number |
 //! | `selvage.append(object, slot, item, max, number, first)` | client | the result's `value` is the new length |
-//! | `selvage.remove(object, slot, pattern, number, first)` | client | the result's `value` is the number of removed items. An edge of 0.4.0 fails the call |
+//! | `selvage.remove(object, slot, pattern, number, first)` | client | the result's `value` is the number of removed items |
 //! | `selvage.presence(object, state, number, first)` | client | `null` leaves; the result's `value` is the client's public ID |
 //! | status [`FOLLOW`] before `Use` | client | it wants every message after the [position](crate::object::Position) in place of the level, or from now on |
 //! | status [`PASSED`] | edge | no message up to the position in place of the level is missing |
@@ -90,7 +90,7 @@ pub enum Code {
     BadRequest,
     /// A limit was reached.
     Limit,
-    /// A node is of an earlier release.
+    /// The server has no such operations.
     Unsupported,
 }
 

@@ -219,10 +219,6 @@ impl Client {
             ),
             Operated::NotSubscribed => Err(not_in_use()),
             Operated::Full(why) => Err((Code::Limit, why)),
-            Operated::Unsupported => refused(
-                Code::Unsupported,
-                "Increments, appends and presence begin once all origins run Selvage 0.4.0 or later, and can be reached. Removals need 0.5.0.",
-            ),
             Operated::Unavailable => refused(
                 Code::Unavailable,
                 "No majority of the origins is reachable, or another client has locked the object.",

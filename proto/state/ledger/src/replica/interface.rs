@@ -231,8 +231,6 @@ pub enum Operated {
     NotSubscribed,
     /// A limit was reached. The text names it.
     Full(String),
-    /// Not all origins are known to support operations.
-    Unsupported,
     /// Nothing happened, because there is no majority or the object is locked.
     Unavailable,
     /// The outcome is unknown.

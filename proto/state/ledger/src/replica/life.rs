@@ -163,7 +163,6 @@ impl Replica {
             session.rewind();
         }
         self.request_barrier();
-        self.ask_for_extensions();
         self.recall_next();
         self.pump_all(now);
         Ok(())
@@ -206,7 +205,6 @@ impl Replica {
             session.rewind();
         }
         self.request_barrier();
-        self.ask_for_extensions();
         self.recall_next();
         self.pump_all(now);
         Ok(())

@@ -145,9 +145,6 @@ impl Replica {
             });
             present.number = present.number.max(operation.number);
         }
-        if operation.action.is_extension() && !self.is_extended() {
-            self.await_extensions();
-        }
         self.operations.bytes += weight(&operation);
         self.operations.push(Waiting {
             operation,
@@ -237,23 +234,7 @@ impl Replica {
         Some(since + time.min(limits::GATHER_MAX))
     }
 
-    /// Refuses the waiting operations that some origin may not know.
-    pub(super) fn refuse_extensions(&mut self) {
-        let mut refused = Vec::new();
-        for queue in self.operations.queues.values_mut() {
-            let all = std::mem::take(&mut queue.waiting).into_iter();
-            let (unknown, others): (VecDeque<_>, _) =
-                all.partition(|it| it.operation.action.is_extension());
-            queue.waiting = others;
-            refused.extend(unknown);
-        }
-        for waiting in refused {
-            self.end_operation(waiting, Operated::Unsupported);
-        }
-    }
-
     fn fill_entry(&mut self) {
-        let is_extended = self.is_extended();
         let Operations {
             queues,
             proposed,
@@ -269,10 +250,7 @@ impl Replica {
         for range in [(after, Bound::Unbounded)].into_iter().chain(wrapped) {
             for (key, queue) in queues.range_mut(range).filter(|(_, it)| !it.is_paused) {
                 let is_opening = self.objects.get(key).is_some_and(|object| !object.open);
-                let is_ready = |it: &mut Waiting| {
-                    (!is_opening || !it.operation.action.needs_open())
-                        && (is_extended || !it.operation.action.is_extension())
-                };
+                let is_ready = |it: &mut Waiting| !is_opening || !it.operation.action.needs_open();
                 while let Some(waiting) = queue.waiting.pop_front_if(is_ready) {
                     bytes += weight(&waiting.operation);
                     appends += usize::from(matches!(
@@ -389,7 +367,6 @@ impl Replica {
     /// Refuses the oldest operations that were not proposed, up to the first one whose client does not satisfy `is_due`.
     fn refuse_operations(&mut self, is_due: impl Fn(&Asker) -> bool) {
         let is_enabled = self.has_operations();
-        let is_outdated = !is_enabled && self.probe.is_answered && self.is_connected();
         let mut refused = Vec::new();
         for queue in self.operations.queues.values_mut() {
             let mut own = Vec::new();
@@ -406,17 +383,13 @@ impl Replica {
             }
         }
         for waiting in refused {
-            let result = match is_outdated {
-                true => Operated::Unsupported,
-                false => Operated::Unavailable,
-            };
-            self.end_operation(waiting, result);
+            self.end_operation(waiting, Operated::Unavailable);
         }
     }
 
     fn end_operation(&mut self, waiting: Waiting, result: Operated) {
         self.operations.bytes -= weight(&waiting.operation);
-        let is_refused = matches!(result, Operated::Unavailable | Operated::Unsupported);
+        let is_refused = matches!(result, Operated::Unavailable);
         let result = match is_refused && waiting.is_repeated {
             true => Operated::Undecided,
             false => result,

@@ -16,8 +16,6 @@ use crate::object;
 /// For whom the edge has an object open.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Interest {
-    /// For readers, but the edge does not know yet whether the log takes such requests.
-    Undecided,
     Reading,
     /// For readers at first, and then for a writer.
     Joined,
@@ -31,13 +29,13 @@ impl Replica {
         let object = self.objects.get_mut(key)?;
         match (object.interest, &object.held) {
             (Interest::Joined | Interest::Writing, _) => None,
-            (Interest::Undecided | Interest::Reading, None) => {
+            (Interest::Reading, None) => {
                 (object.interest, object.kind) = (Interest::Joined, kind);
                 self.propose_open(key);
                 None
             }
-            (Interest::Undecided | Interest::Reading, Some(held)) if !held.slots.is_empty() => None,
-            (Interest::Undecided | Interest::Reading, Some(_)) => {
+            (Interest::Reading, Some(held)) if !held.slots.is_empty() => None,
+            (Interest::Reading, Some(_)) => {
                 let mut same = object.uses.iter().filter(|it| it.kind == kind);
                 let asked = same.find_map(|it| it.creation);
                 Some(asked.unwrap_or_else(|| self.propose_creation(key, kind)))

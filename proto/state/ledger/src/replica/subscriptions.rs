@@ -104,10 +104,10 @@ impl Replica {
     }
 
     fn begin_object(&mut self, key: &ObjectKey, kind: ObjectKind, creates: bool) {
-        let interest = match (creates, self.is_extended()) {
-            (true, _) => Interest::Writing,
-            (false, true) => Interest::Reading,
-            (false, false) => Interest::Undecided,
+        let interest = if creates {
+            Interest::Writing
+        } else {
+            Interest::Reading
         };
         self.objects
             .insert(key.clone(), Object::opening(kind, interest));
@@ -198,20 +198,19 @@ impl Replica {
     /// Opens the object in the ledger, with the version that is held.
     pub(super) fn propose_open(&mut self, key: &ObjectKey) {
         self.interrupt(key);
-        let (is_extended, have) = (self.is_extended(), self.held(key));
+        let have = self.held(key);
         let Some(object) = self.objects.get_mut(key) else {
             return;
         };
         object.open = false;
         let (name, kind) = (key.clone(), object.kind);
         let request = Request::Object(match object.interest {
-            Interest::Undecided => return self.await_extensions(),
-            Interest::Reading if is_extended => object::Request::Watch {
+            Interest::Reading => object::Request::Watch {
                 key: name,
                 kind,
                 have,
             },
-            Interest::Reading | Interest::Joined | Interest::Writing => object::Request::Open {
+            Interest::Joined | Interest::Writing => object::Request::Open {
                 key: name,
                 kind,
                 have,

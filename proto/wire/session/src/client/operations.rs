@@ -324,19 +324,7 @@ impl Operations {
         let Some(mut pending) = self.open.remove(&number) else {
             return;
         };
-        let outcome = match (&pending.operation, answer) {
-            // Last needed for release 0.4.0, which does not know the method.
-            (Operation::Remove { .. }, Err(status))
-                if status.code == "NetConnection.Call.Failed" =>
-            {
-                let why = format!(
-                    "a removal needs Selvage 0.5.0 or later: {}",
-                    status.description
-                );
-                Err(Refusal::new(Code::Unsupported.as_str(), &why))
-            }
-            (_, answer) => outcome_of(answer),
-        };
+        let outcome = outcome_of(answer);
         let code = outcome.as_ref().err().map(|it| it.code.as_str());
         pending.is_doubtful |= code == Some(UNDECIDED);
         let may_be_decided = outcome.as_ref().is_err_and(Refusal::is_temporary);
