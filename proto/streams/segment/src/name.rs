@@ -1,12 +1,8 @@
 //! The file names of segments and parts.
 
-mod compat;
-
 use std::fmt;
 
 use model::Epoch;
-
-pub(crate) use self::compat::Unpacked;
 
 /// `EPOCH-NUMBER[.PART][-LAST]` between the prefix and the ending of its [`Form`]. A name determines the bytes of its file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,8 +21,6 @@ pub(crate) struct Name {
 pub(crate) enum Form {
     /// As MP4.
     Plain,
-    /// Another spelling of [`Self::Plain`], which only requests have: see [`compat`].
-    Revised,
     /// As a transport stream whose tables name only audio, or video, too.
     Transport,
     TransportWithVideo,
@@ -36,7 +30,6 @@ impl Form {
     const fn affixes(self) -> (&'static str, &'static str) {
         match self {
             Self::Plain => ("", ".m4s"),
-            Self::Revised => ("r", ".m4s"),
             Self::Transport => ("a", ".ts"),
             Self::TransportWithVideo => ("v", ".ts"),
         }
@@ -45,12 +38,7 @@ impl Form {
 
 impl Name {
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let forms = [
-            Form::Revised,
-            Form::Plain,
-            Form::Transport,
-            Form::TransportWithVideo,
-        ];
+        let forms = [Form::Plain, Form::Transport, Form::TransportWithVideo];
         let (form, stem) = forms.into_iter().find_map(|form| {
             let (prefix, ending) = form.affixes();
             Some((form, text.strip_prefix(prefix)?.strip_suffix(ending)?))

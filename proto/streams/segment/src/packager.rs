@@ -330,7 +330,7 @@ impl Packager {
             Some(part) => segment.parts.get(part).map(std::slice::from_ref),
             None => Some(&segment.parts[..]),
         };
-        match parts.filter(|_| segment.answers_to(name)) {
+        match parts.filter(|_| segment.name(name.part) == name) {
             Some(parts) => File::Here(parts.iter().flat_map(|it| &it.data).cloned().collect()),
             None => File::Unknown,
         }

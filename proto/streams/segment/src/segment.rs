@@ -12,7 +12,7 @@ use crate::limits::{
     CUES_BYTES_MAX, EARLY_MS, PART_MAX_MS, PART_MIN_MS, PART_MS, SILENT_FRAMES_MAX, TARGET_MS,
 };
 use crate::mapping::{Both, Medium};
-use crate::name::{Form, Name, Unpacked};
+use crate::name::{Form, Name};
 use crate::part::Part;
 use crate::pictureless::Leading;
 use crate::silence::{HOLE_MS, Silence};
@@ -51,7 +51,6 @@ struct Truncated {
     part: usize,
     /// The number of the last frame that was packed.
     last: u64,
-    unpacked: Unpacked,
 }
 
 impl Segment {
@@ -75,12 +74,6 @@ impl Segment {
 
     pub(crate) fn is_gap(&self) -> bool {
         self.cut.layout.is_some_and(|layout| layout.is_gap)
-    }
-
-    /// Whether a request with this name gets the segment, or its part.
-    pub(crate) fn answers_to(&self, name: Name) -> bool {
-        let unpacked = self.truncated.map(|truncated| truncated.unpacked);
-        name.is_spelling_of(self.name(name.part), unpacked.unwrap_or(Unpacked::NONE))
     }
 
     /// The name that playlists have for the whole segment, or for a part.
@@ -152,7 +145,6 @@ pub(crate) struct Open {
     silent_frames: usize,
     /// The number of the last frame that was packed.
     last: u64,
-    unpacked: Unpacked,
     /// A video or audio frame has come, whether it was packed or not.
     has_received: bool,
 }
@@ -213,7 +205,6 @@ impl Open {
             cue_bytes: 0,
             silent_frames: 0,
             last: seq,
-            unpacked: Unpacked::NONE,
             has_received: false,
         };
         this.renew_tracks();
@@ -232,7 +223,7 @@ impl Open {
         {
             self.cue_bytes += cue.tag.len();
             self.draft.cues.push(cue);
-            self.note_packed(seq);
+            self.last = seq;
         }
     }
 
@@ -254,13 +245,8 @@ impl Open {
             }
         }
         if self.fill(&times) {
-            self.note_packed(seq);
+            self.last = seq;
         }
-    }
-
-    const fn note_packed(&mut self, seq: u64) {
-        self.last = seq;
-        self.unpacked = Unpacked::NONE;
     }
 
     /// Returns whether frames were added.
@@ -311,10 +297,9 @@ impl Open {
             }
         }
         let Some((medium, content)) = taken else {
-            self.unpacked.note(seq);
             return;
         };
-        self.note_packed(seq);
+        self.last = seq;
         let time = frame.time.0;
         self.spans[medium] = Some((self.spans[medium].map_or(time, |(first, _)| first), time));
         let samples = &mut self.draft.samples[medium];
@@ -456,7 +441,6 @@ impl Open {
         let truncated = Truncated {
             part: self.segment.parts.len(),
             last: self.last,
-            unpacked: self.unpacked,
         };
         self.segment.truncated = Some(truncated);
     }

@@ -1,4 +1,4 @@
-//! Playlists have plain names, and requests may also have the spellings that release 0.4.0 lists.
+//! A file is served only under the name that playlists have.
 
 use bytes::Bytes;
 use model::{Class, Frame, Position};
@@ -22,9 +22,9 @@ fn last_segment(packager: &Packager) -> String {
 }
 
 #[test]
-fn a_file_is_served_with_and_without_the_mark() {
+fn a_pause_changes_no_name() {
     let sent = publish(&mut Cutter::default(), 1, 210, 50);
-    // Parts are divided in a pause, and release 0.4.0 marks such a segment.
+    // Parts are divided in a pause.
     let is_kept =
         |frame: &Frame| frame.class != Class::Delta || !(6_500..7_500).contains(&frame.time.0);
     let kept = sent.iter().map(|(_, frame)| frame).filter(|it| is_kept(it));
@@ -33,15 +33,14 @@ fn a_file_is_served_with_and_without_the_mark() {
         let packager = reader(sent, 0);
         assert_eq!(last_segment(&packager), "1-1766000003.m4s");
         for plain in ["1-1766000003.m4s", "1-1766000003.2.m4s"] {
-            let marked = content(&packager, &format!("r{plain}")).unwrap();
-            assert_eq!(content(&packager, plain), Some(marked));
+            assert!(content(&packager, plain).is_some());
         }
         assert_eq!(content(&packager, "v1-1766000003.ts"), None);
     }
 }
 
 #[test]
-fn the_name_of_a_truncated_segment_may_count_frames_that_added_nothing() {
+fn the_name_of_a_truncated_segment_counts_no_frame_that_added_nothing() {
     let sent = publish(&mut Cutter::default(), 1, 130, 50);
     let mut packager = reader(&sent, 0);
     let (at, _) = sent[sent.len() - 1];
@@ -58,10 +57,6 @@ fn the_name_of_a_truncated_segment_may_count_frames_that_added_nothing() {
     packager.end();
     let name = |last: u64| format!("1-1766000002-{last}.m4s");
     assert_eq!(last_segment(&packager), name(seq - 1));
-    let listed = content(&packager, &name(seq - 1)).unwrap();
-    // Release 0.4.0 lists the number of the end of the sequence.
-    let marked = content(&packager, &format!("r{}", name(seq)));
-    assert_eq!(marked.as_ref(), Some(&listed));
-    let others = [seq - 2, seq, seq + 1].map(|last| content(&packager, &name(last)));
-    assert_eq!(others, [None, Some(listed), None]);
+    let served = [seq - 2, seq - 1, seq].map(|last| content(&packager, &name(last)).is_some());
+    assert_eq!(served, [false, true, false]);
 }
