@@ -223,7 +223,7 @@ async fn finish(
         Some(version) => format!("{app}: version {version} is at {origins}\n"),
     };
     if !without.is_empty() {
-        text += &format!("{app}: not at {without}, which may be of an earlier release\n");
+        text += &format!("{app}: not at {without} yet\n");
     }
     let silent = answer.silent.join(", ");
     if !silent.is_empty() {

@@ -48,7 +48,7 @@ pub(crate) async fn describe(
         origin: state.origin.as_ref().map(|it| it.as_str().to_owned()),
     });
     let edges = view.edges().map(|(name, edge)| {
-        let load = edge.summary.load.clone().unwrap_or_default();
+        let load = edge.summary.load.unwrap_or_default();
         EdgeLoad {
             edge: name.to_owned(),
             connections: load.connections,

@@ -28,7 +28,7 @@ pub(super) struct Page {
     pub(super) silent: Vec<String>,
     /// No store that is silent has further segments.
     pub(super) is_complete: bool,
-    /// On the first page, unless the origin has release 0.4.0.
+    /// On the first page.
     pub(super) expected: Option<Expected>,
 }
 

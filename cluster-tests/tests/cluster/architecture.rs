@@ -2,7 +2,6 @@
 //! on, imports between modules, and conventions of the source tree.
 
 mod building;
-mod compat;
 mod permitted;
 
 use std::collections::{BTreeMap, BTreeSet};

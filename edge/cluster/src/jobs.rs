@@ -187,9 +187,9 @@ impl Directory {
             let paths: HashSet<_> = wanted.iter().map(|it| &it.path).collect();
             asked.retain(|path, (_, at)| paths.contains(path) || at.elapsed() < SUBSCRIBES_WITHIN);
         }
-        let served = catalog.served.as_ref();
+        let served = &catalog.served;
         for Wanted { path, viewers, .. } in demand::select(wanted, served) {
-            if served.is_some_and(|it| !it.contains(&path)) {
+            if !served.contains(&path) {
                 report.viewers.insert(path.clone(), viewers);
             }
             let via = asked.get(&path).map(|(via, _)| via.clone());

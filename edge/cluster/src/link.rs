@@ -123,8 +123,8 @@ pub enum Command {
     },
     /// Returns credit of a subscription, or confirms its frames.
     Credit(v1::Credit),
-    /// Reports the load of the edge.
-    Load(v1::Load),
+    /// Tells the origin that the edge uses the link.
+    Use,
 }
 
 /// What the placement of streams learns from links.
@@ -279,8 +279,6 @@ pub struct LinkSetup {
     pub incarnation: u64,
     /// Connects to origins.
     pub client: node::origins::Client,
-    /// The load of the edge.
-    pub load: watch::Receiver<v1::Load>,
     /// Learns which origin is at which address, and why a link fails.
     pub origins: Origins,
 }
@@ -435,6 +433,7 @@ async fn serve(
     let (commands, mut inbox) = mpsc::unbounded_channel();
     let id = LinkId(ids.fetch_add(1, Ordering::Relaxed));
     let link = LinkHandle { id, commands };
+    link.send(Command::Use);
     receivers.events.send(LinkEvent::Up {
         link: link.clone(),
         origin: origin.clone(),
@@ -449,7 +448,6 @@ async fn serve(
     };
     let result = tokio::select! {
         result = traffic::write(&mut inbox, &out, &routes, &link, &ends) => result,
-        () = report_load(setup.load.clone(), &link) => Ok(()),
         result = traffic::read(&mut incoming, &routes, &link, &ends, receivers, &setup.origins) => result,
         () = linked.forgotten() => Ok(()),
         why = setup.origins.following().until_foreign(address) => Err(why),
@@ -459,18 +457,6 @@ async fn serve(
     }
     receivers.events.send(LinkEvent::Down { link: id })?;
     result
-}
-
-/// Sends the load now, which lists the edge at the origin. Only origins of 0.4.0 need the later changes on this link.
-/// Last needed for release 0.4.0.
-async fn report_load(mut load: watch::Receiver<v1::Load>, link: &LinkHandle) {
-    load.mark_changed();
-    while load.changed().await.is_ok() {
-        let now = load.borrow_and_update().clone();
-        link.send(Command::Load(now));
-    }
-    // The edge is ending, and its links with it.
-    std::future::pending::<()>().await;
 }
 
 /// Reads the reason for which an origin refuses or ends a publish.

@@ -10,9 +10,6 @@ use node::task::boxed;
 /// How long origins may take to say whether they have a leader.
 const CHOICE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long an origin of this release is awaited when one of 0.4.0 has answered. Last needed for release 0.4.0.
-const UPDATED_WITHIN: Duration = Duration::from_millis(500);
-
 /// How long the chosen origin may take: it waits for the Raft log and for other nodes.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -33,22 +30,15 @@ impl Chosen {
                 Ok((Self(origin), reply.into_inner()))
             })
         });
-        let (mut any, mut earlier) = (None, None);
+        let mut any = None;
         while let Some(answer) = answers.next().await {
             match answer {
                 Ok((origin, reply)) if reply.status != 200 => any = Some(origin),
-                // An origin of 0.4.0 knows a leader even if it cannot read the converted settings.
-                Ok((origin, reply)) if reply.version.starts_with("0.4.") => {
-                    earlier = Some(origin);
-                    answers.end_within(UPDATED_WITHIN);
-                }
                 Ok((origin, _)) => return Ok(origin),
                 Err(_) => {}
             }
         }
-        earlier
-            .or(any)
-            .ok_or_else(|| Error::Unavailable("no origin answers".into()))
+        any.ok_or_else(|| Error::Unavailable("no origin answers".into()))
     }
 
     pub async fn call(self, call: ApiCall) -> Result<ApiReply, Error> {

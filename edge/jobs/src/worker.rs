@@ -227,8 +227,6 @@ impl Worker {
         let report = Report {
             edge,
             has_same_rules: true,
-            keeps_rules: true,
-            knows_fallbacks: true,
             is_worker: settings.worker,
             takes_confirmed: settings.confirm_hosts,
             lacks_ffmpeg: Some(CHECKING_FFMPEG.to_owned()),
@@ -286,7 +284,6 @@ impl Worker {
         if self.plan.is_none() {
             self.context.streams.jobs().set_catalog(Catalog {
                 rules: now.values().cloned().collect(),
-                served: Some(BTreeSet::new()),
                 ..Catalog::default()
             });
         }

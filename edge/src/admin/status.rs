@@ -14,7 +14,7 @@ use std::time::Duration;
 use api::response::{Done, EdgeStatus, NodeDetails, OriginLink, Traces};
 use api::routes::TraceFrames;
 use api::{ApiReply, Error, KeyChange, Route as _};
-use fabric::v1::{Audience, Load};
+use fabric::v1::Load;
 use model::{EdgeId, StreamKey};
 use node::metrics::{About, Metrics, Named, PerStream};
 use node::shutdown::Drain;
@@ -62,9 +62,6 @@ pub(crate) struct Status {
 
 /// How often the load is measured for the edge's reports.
 const REPORT_INTERVAL: Duration = Duration::from_secs(2);
-
-/// Streams whose viewers are reported: some 50 KiB for each origin. Last needed for release 0.4.0.
-const AUDIENCE_MAX: usize = 1000;
 
 impl Status {
     pub(crate) fn new(
@@ -147,13 +144,12 @@ impl Status {
     }
 
     async fn load(&self) -> Load {
-        let (totals, watched) = self.totals().await;
+        let (totals, _) = self.totals().await;
         Load {
             connections: self.permits.held() as u64,
             viewers: totals.viewers.rounded(),
             published: totals.published as u64,
             watched: totals.watched as u64,
-            audience: audience(watched),
         }
     }
 
@@ -163,12 +159,7 @@ impl Status {
         due.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             due.tick().await;
-            let now = self.load().await;
-            load.send_if_modified(|load| {
-                let is_other = *load != now;
-                *load = now;
-                is_other
-            });
+            load.send_replace(self.load().await);
         }
     }
 
@@ -212,19 +203,6 @@ impl Status {
             }
         });
     }
-}
-
-/// The streams with the most viewers, the first [`AUDIENCE_MAX`] of them.
-fn audience(watched: HashMap<StreamKey, Share>) -> Vec<Audience> {
-    let mut watched: Vec<_> = watched.into_iter().collect();
-    // The same order every time, so that a load that stays the same is not reported again.
-    watched.sort_by(|(a, most), (b, more)| more.cmp(most).then_with(|| a.cmp(b)));
-    watched.truncate(AUDIENCE_MAX);
-    let audience = watched.iter().map(|(key, viewers)| Audience {
-        key: Some(key.into()),
-        viewers: viewers.rounded(),
-    });
-    audience.collect()
 }
 
 /// What operators can ask and do. The listener for them is bound before the edge runs.

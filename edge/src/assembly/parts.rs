@@ -211,7 +211,6 @@ impl Parts {
             edge: id.clone(),
             incarnation: seed,
             client,
-            load: reported.clone(),
             origins,
         };
         let threads = Threads::start(

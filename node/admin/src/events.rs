@@ -126,7 +126,7 @@ fn notice(kind: &str, message: String) -> String {
     )
 }
 
-/// JSON has no line breaks, so it is one line of data. The ID comes last, because clients of 0.3.0 read the first two lines.
+/// JSON has no line breaks, so it is one line of data.
 fn event(kind: &str, data: &Value, id: Option<&str>) -> String {
     let id = id.map(|id| format!("id: {id}\n")).unwrap_or_default();
     format!("event: {kind}\ndata: {data}\n{id}\n")

@@ -3,8 +3,6 @@
 //! A node keeps one call of `Reports.Attend` to each origin. It reports its summary and health each second and after each event,
 //! and waits for the receipt. A late receipt gets the origin probed, so a node finds a silent origin before a client needs it.
 
-mod compat;
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +27,7 @@ use tokio::sync::{Mutex, mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Status};
+use tonic::Status;
 use tracing::debug;
 
 /// Events are collected for this long, since many streams may begin together.
@@ -176,13 +174,8 @@ impl Reporter {
         let mut client = ReportsClient::new(origin.clone());
         let (out, outgoing) = mpsc::channel(OUT_QUEUE);
         let call = timeout(ANSWER_TIMEOUT, client.attend(ReceiverStream::new(outgoing))).await;
-        let mut incoming = match call.unwrap_or_else(|_| Err(Status::unavailable("timed out"))) {
-            Ok(response) => response.into_inner(),
-            Err(status) if status.code() == Code::Unimplemented => {
-                return compat::attend(self, origin, stop).await;
-            }
-            Err(status) => return Err(status),
-        };
+        let response = call.map_err(|_| Status::unavailable("timed out"))??;
+        let mut incoming = response.into_inner();
 
         let (receipts, received) = mpsc::channel(1);
         let (requests, requested) = mpsc::channel(REQUESTS_MAX);

@@ -42,7 +42,7 @@ type Proof = [u8; 32];
 pub(super) enum Error {
     #[error(
         "the other node has no link secret; give all nodes the same link.secret_file, with \
-         link.secret_optional until all have it, and update nodes older than 0.3.0 to 0.3.0 first"
+         link.secret_optional until all have it"
     )]
     NoSecret,
     #[error(
@@ -99,12 +99,8 @@ impl Challenge {
 pub(super) async fn as_client(io: &mut Io, secrets: &[Secret]) -> Result<(), Error> {
     let client = nonce()?;
     send(io, &[GREETING, &client]).await?;
-    // An origin older than 0.3.0 sends its HTTP/2 settings, and closes or resets the connection.
-    let ended = [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset];
-    match receive(io).await {
-        Ok(greeting) if greeting == *GREETING => {}
-        Err(error) if !ended.contains(&error.kind()) => return Err(error.into()),
-        Ok(_) | Err(_) => return Err(Error::NoSecret),
+    if receive(io).await? != *GREETING {
+        return Err(Error::NoSecret);
     }
     let ([has_secret], server) = (receive(io).await?, receive(io).await?);
     if has_secret != YES {

@@ -29,9 +29,7 @@ pub enum Policy {
 /// bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
-    #[error(
-        "the origin requires the link secret, and the client has none: set link.secret_file (before 0.3.0: update to 0.3.0 first)"
-    )]
+    #[error("the origin requires the link secret, and the client has none: set link.secret_file")]
     SecretRequired,
     #[error(
         "the origin refuses links from public addresses without link.secret_file, link.tls or \

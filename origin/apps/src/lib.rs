@@ -487,7 +487,6 @@ impl Apps {
             apps: apps.collect(),
             lines,
             last,
-            ..AppsReport::default()
         }
     }
 

@@ -123,17 +123,6 @@ impl Operators {
 
 #[tonic::async_trait]
 impl Operate for Operators {
-    /// Last needed for release 0.4.0.
-    async fn report(
-        &self,
-        request: tonic::Request<v1::ProblemMessage>,
-    ) -> Result<tonic::Response<v1::ProblemMessage>, tonic::Status> {
-        let starting = || tonic::Status::unavailable("this origin is starting");
-        let reports = &self.running.get().ok_or_else(starting)?.reports;
-        let receipt = reports.take_earlier_report(request.get_ref());
-        receipt.map(tonic::Response::new)
-    }
-
     async fn call(
         &self,
         request: tonic::Request<v1::ApiCall>,

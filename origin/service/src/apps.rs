@@ -10,7 +10,7 @@ use fabric::v1::apps_server::{Apps as AppsService, AppsServer};
 use fabric::v1::to_app::Event;
 use fabric::v1::{
     self, AppDeployed, AppDeployment, AppList, AppReload, AppReloaded, AppsQuery, AppsReport,
-    EdgeAnswer, EdgeQuestion, FromApps, IngestFrame, IngestReport, PipeData, ToApp, ToApps,
+    FromApps, IngestFrame, IngestReport, PipeData, ToApp, ToApps,
 };
 use model::{AppInstance, AppName, InstanceName, NameError, VhostName};
 use node::shutdown::Drain;
@@ -20,7 +20,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::slots::Slots;
-use crate::reports::Reports;
 use origin_apps::{Apps, ClientRef, EdgeLink, Inbox, ToInstance};
 use origin_config::limits::Limits;
 
@@ -39,25 +38,20 @@ const OUT_QUEUE: usize = 4;
 #[derive(Clone)]
 pub struct Service {
     apps: Apps,
-    /// Last needed for release 0.4.0.
-    reports: Reports,
     links: Arc<AtomicU64>,
     stopped: Drain,
     serving: Slots,
-    attending: Slots,
 }
 
 impl Service {
     /// Serves until `stopped`.
-    pub fn new(apps: Apps, reports: Reports, stopped: Drain, limits: &Limits) -> Self {
+    pub fn new(apps: Apps, stopped: Drain, limits: &Limits) -> Self {
         let links = Arc::default();
         Self {
             apps,
-            reports,
             links,
             stopped,
             serving: Slots::per_link(limits),
-            attending: Slots::per_link(limits),
         }
     }
 
@@ -157,7 +151,6 @@ fn instance(at: v1::AppInstance) -> Result<AppInstance, NameError> {
 #[tonic::async_trait]
 impl AppsService for Service {
     type ServeStream = Pin<Box<dyn Stream<Item = Result<FromApps, Status>> + Send>>;
-    type AttendStream = Pin<Box<dyn Stream<Item = Result<EdgeQuestion, Status>> + Send>>;
     type IngestStream = Pin<Box<dyn Stream<Item = Result<IngestFrame, Status>> + Send>>;
     type PipeStream = Pin<Box<dyn Stream<Item = Result<PipeData, Status>> + Send>>;
 
@@ -231,33 +224,7 @@ impl AppsService for Service {
     }
 
     async fn report(&self, request: Request<AppsQuery>) -> Result<Response<AppsReport>, Status> {
-        let query = request.into_inner();
-        let mut report = self.apps.report(query.after);
-        // Last needed for release 0.4.0.
-        if query.metrics {
-            report.lines.clear();
-            let own = self.reports.own_statistics().await;
-            (report.metrics, report.machine) = (own.metrics, own.machine);
-        }
-        Ok(Response::new(report))
-    }
-
-    /// Last needed for release 0.4.0.
-    async fn attend(
-        &self,
-        request: Request<Streaming<EdgeAnswer>>,
-    ) -> Result<Response<Self::AttendStream>, Status> {
-        let slot = self.attending.take()?;
-        let (out, questions) = mpsc::channel(OUT_QUEUE);
-        let (reports, stopped) = (self.reports.clone(), self.stopped.clone());
-        let incoming = request.into_inner();
-        node::task::spawn(async move {
-            tokio::select! {
-                _ = reports.attend_earlier_edge(incoming, out) => {}
-                () = stopped.draining() => {}
-            }
-        });
-        Ok(slot.respond(ReceiverStream::new(questions)))
+        Ok(Response::new(self.apps.report(request.get_ref().after)))
     }
 
     async fn reload(&self, request: Request<AppReload>) -> Result<Response<AppReloaded>, Status> {

@@ -10,7 +10,7 @@ use std::time::Duration;
 use fabric::v1::cluster_client::ClusterClient;
 use fabric::v1::cluster_server::{Cluster, ClusterServer};
 use fabric::v1::{
-    AddReply, AddRequest, ClusterStatus, LiveEdge, Member, MemberAddress, Members, RemoveReply,
+    AddReply, AddRequest, ClusterStatus, Member, MemberAddress, Members, RemoveReply,
     RemoveRequest, StatusRequest, TransferReply, TransferRequest,
 };
 use model::{NodeId, OriginId};
@@ -18,7 +18,6 @@ use node::link::Address;
 use tonic::{Request, Response, Status};
 
 use super::forward::{forwarded, leader};
-use super::reports::CARRIED_MAX;
 use hub::Hub;
 use origin_raft::{Change, Changed, RaftHandle, ask};
 use origin_recorder::Repair;
@@ -27,7 +26,6 @@ use origin_recorder::Repair;
 #[derive(Clone)]
 pub struct Service {
     raft: RaftHandle,
-    hub: Arc<Hub>,
     repair: Repair,
 }
 
@@ -35,8 +33,8 @@ pub struct Service {
 const MEMBERS_EVERY: Duration = Duration::from_millis(500);
 
 impl Service {
-    pub fn server(raft: RaftHandle, hub: Arc<Hub>, repair: Repair) -> ClusterServer<Self> {
-        ClusterServer::new(Self { raft, hub, repair })
+    pub fn server(raft: RaftHandle, repair: Repair) -> ClusterServer<Self> {
+        ClusterServer::new(Self { raft, repair })
     }
 
     /// An origin with the name of a member and another data folder replaces that member, which has
@@ -120,7 +118,6 @@ impl Cluster for Service {
     ) -> Result<Response<ClusterStatus>, Status> {
         let StatusRequest {
             digest,
-            live,
             fresh_copies,
             audit,
         } = request.into_inner();
@@ -128,16 +125,6 @@ impl Cluster for Service {
         let mut status = self.raft.status(digest).await?;
         status.copies = Some(copies);
         node::admin::VERSION.clone_into(&mut status.version);
-        // Last needed for release 0.4.0.
-        if live {
-            status.streams = self.hub.live(CARRIED_MAX);
-            let edges = self.hub.links().edges().into_iter();
-            let edges = edges.map(|(edge, load)| LiveEdge {
-                name: edge.to_string(),
-                load: Some(load),
-            });
-            status.edges = edges.collect();
-        }
         Ok(Response::new(status))
     }
 

@@ -16,7 +16,7 @@ use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::JobMessage;
 use fabric::v1::jobs_server::{Jobs, JobsServer};
 use jobs::limits::REPORT_EVERY;
-use jobs::wire::{Command, JobId, KEEPS_RULES, Plan, Report};
+use jobs::wire::{Command, JobId, Plan, Report};
 use jobs::{Definition, Obstacle, Reason, Rule, Scheduler};
 use model::{LogIndex, VhostName};
 use node::shutdown::Drain;
@@ -27,7 +27,6 @@ use settings::rule;
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
-use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::info;
 
@@ -505,9 +504,6 @@ impl Jobs for Service {
                 service.reported.notify_one();
             }
         });
-        let mut response = slot.respond(ReceiverStream::new(outgoing).map(Ok));
-        let yes = MetadataValue::from_static("1");
-        response.metadata_mut().insert(KEEPS_RULES, yes);
-        Ok(response)
+        Ok(slot.respond(ReceiverStream::new(outgoing).map(Ok)))
     }
 }

@@ -6,7 +6,6 @@
 //! | list, close or call clients | [`Reports::ask_edges`], [`Reports::ask_edge`] |
 //! | wait until a setting is in force | [`Reports::unconfirmed`] |
 
-mod compat;
 mod own;
 mod questions;
 
@@ -20,6 +19,7 @@ use fabric::v1::reports_server::{self, ReportsServer};
 use fabric::v1::{
     ClusterOverview, FromNode, NodeAnswer, NodeSummary, OverviewRequest, ToNode, from_node,
 };
+use futures_util::future::OptionFuture;
 use node::problems::Problems;
 use node::shutdown::Drain;
 use node::task::{Boxed, boxed};
@@ -32,7 +32,6 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
-pub(crate) use self::own::CARRIED_MAX;
 pub use self::own::OwnParts;
 pub use self::questions::Answers;
 use crate::jobs;
@@ -117,21 +116,14 @@ impl Reports {
         boxed(async move {
             self.until_caught_up().await;
             let began = self.0.sources.problems.now().uptime;
-            let unconnected = async {
-                match survey.origins {
-                    Some(timeout) => {
-                        let own = self.0.reporter.report(survey.section);
-                        let earlier = compat::ask_origins(self, survey.section, timeout);
-                        let (own, mut all) = tokio::join!(own, earlier);
-                        all.push(own);
-                        all
-                    }
-                    None => Vec::new(),
-                }
-            };
-            let (unconnected, ()) = tokio::join!(unconnected, self.survey(&survey, began));
+            let own = survey
+                .origins
+                .map(|_| self.0.reporter.report(survey.section));
+            let (own, ()) = tokio::join!(OptionFuture::from(own), self.survey(&survey, began));
             let mut view = self.read(&survey, began).await;
-            unconnected.into_iter().for_each(|it| view.add_origin(it));
+            if let Some(own) = own {
+                view.add_origin(own);
+            }
             view
         })
     }
@@ -213,7 +205,7 @@ impl Reports {
         Membership {
             origins: members.into_iter().map(|it| it.name).collect(),
             registered_edges,
-            linked_edges: linked.map(|(edge, it)| (edge.to_string(), it)).collect(),
+            linked_edges: linked.map(|edge| edge.to_string()).collect(),
             is_current: matches!(lead.state, MemberState::UpToDate | MemberState::Learner)
                 && lead.leader.is_some(),
         }

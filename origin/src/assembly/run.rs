@@ -149,8 +149,7 @@ impl Origin {
         let access = service::access::Service::new(raft.clone(), reports.clone());
         let recordings =
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
-        let scripts =
-            service::apps::Service::new(apps.clone(), reports.clone(), stopped.clone(), limits);
+        let scripts = service::apps::Service::new(apps.clone(), stopped.clone(), limits);
         metrics::of_jobs(&metrics, jobs.clone(), lead.clone());
         reporting.spawn(node::task::boxed(jobs.clone().run(lead.clone())));
         let watched = Watched {
@@ -226,7 +225,6 @@ impl Origin {
             .add_service(service::raft::Service::server(raft.clone(), limits))
             .add_service(service::cluster::Service::server(
                 raft.clone(),
-                hub.clone(),
                 recorder.repair().clone(),
             ))
             .add_service(service::leases::Service::server(raft.clone()))

@@ -19,7 +19,7 @@ use crate::fake_cluster::Cluster;
 /// Nothing here takes this long.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-const GO_THROUGH: &str = "update the older node to 0.4.0 first";
+const GO_THROUGH: &str = "update the older node to 0.5.0 first";
 
 /// The path of the probe. Origins have this method from 0.3.0 on.
 const HEALTH: &str = "/selvage.fabric.v1.Recordings/Health";

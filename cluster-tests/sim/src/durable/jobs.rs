@@ -418,7 +418,6 @@ impl World {
                 edge: number.to_string(),
                 leases_since: Some(node.holder.since().0),
                 is_worker: !node.is_draining,
-                knows_fallbacks: true,
                 transcodes: 1,
                 conversions: (Conversion::ALL.iter().filter(|_| number == 0))
                     .map(|it| JobId {

@@ -181,7 +181,6 @@ impl Links {
                 }
                 link.bytes -= bytes;
                 room.send(ToApps {
-                    ingests: false,
                     // The first message had it.
                     edge: String::new(),
                     events,
@@ -296,7 +295,6 @@ async fn connect(shared: &Shared, address: Address) -> Result<Connected, Failure
     let hello = ToApps {
         edge: setup.edge.to_string(),
         events: Vec::new(),
-        ingests: true,
     };
     out.send(hello).await?;
     let response = client.serve(ReceiverStream::new(outgoing)).await?;

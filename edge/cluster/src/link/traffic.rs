@@ -160,7 +160,7 @@ pub(super) async fn write(
                 | Command::Subscribe { .. }
                 | Command::Unsubscribe { .. }
                 | Command::Credit(_)
-                | Command::Load(_)) => {
+                | Command::Use) => {
                     // Commands keep their order with frames.
                     batch.send(out, &ends.origin, left + inbox.len()).await?;
                     let body = control(other, routes, link, ends);
@@ -266,7 +266,7 @@ fn control(
             to_origin::Body::Unsubscribe(v1::Unsubscribe { id })
         }
         Command::Credit(credit) => to_origin::Body::Credit(credit),
-        Command::Load(load) => to_origin::Body::Load(load),
+        Command::Use => to_origin::Body::Load(v1::Load::default()),
         Command::Frames { .. } | Command::Tail(_) => return None,
     })
 }

@@ -331,7 +331,6 @@ mod tests {
             edge: model::EdgeId::new("edge-0").unwrap(),
             incarnation: 1,
             client: node::origins::Client::new(Settings::default(), tls, calls),
-            load: watch::channel(fabric::v1::Load::default()).1,
             origins: crate::origins::Origins::default(),
         }
     }

@@ -1,7 +1,5 @@
 //! What is live in the whole cluster, from one origin's digest of all reports.
 
-mod compat;
-
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +10,6 @@ use model::{FourCc, StreamKey};
 use node::origins::{OriginList, ask_any};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use tonic::Code;
 
 /// Asks an origin, once for all visitors.
 pub(super) struct Observer {
@@ -103,12 +100,8 @@ impl Observer {
             node::task::boxed(async move { client.overview(OverviewRequest {}).await })
         });
         while let Some(answer) = answers.next().await {
-            match answer {
-                Ok(overview) => return overview.into_inner(),
-                Err(status) if status.code() == Code::Unimplemented => {
-                    return compat::overview(&self.origins, TIMEOUT).await;
-                }
-                Err(_) => {}
+            if let Ok(overview) = answer {
+                return overview.into_inner();
             }
         }
         ClusterOverview::default()

@@ -41,10 +41,7 @@ pub(crate) struct Reported {
 
 impl Parts for Reported {
     fn summarize(&self, summary: &mut NodeSummary) {
-        summary.load = Some(Load {
-            audience: Vec::new(),
-            ..*self.load.borrow()
-        });
+        summary.load = Some(*self.load.borrow());
         summary.waits_for = self
             .broadcasts
             .waiting()

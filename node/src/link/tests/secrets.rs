@@ -66,19 +66,6 @@ async fn nodes_connect_if_they_share_a_secret_or_both_do_without() {
 }
 
 #[tokio::test]
-async fn only_an_optional_secret_falls_back_to_a_server_that_does_not_greet() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string().parse().unwrap();
-    let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
-    let routes = tonic::service::Routes::from(Router::new().route("/peer", get(async || ())));
-    let router = server(&Settings::default()).add_routes(routes);
-    tokio::spawn(router.serve_with_incoming(incoming));
-    call(&address, &with(&[OLD], true).0).await.unwrap();
-    let refused = call(&address, &with(&[OLD], false).0).await.unwrap_err();
-    assert!(refused.contains("to 0.3.0 first"), "{refused}");
-}
-
-#[tokio::test]
 async fn a_recorded_exchange_has_no_secret_and_convinces_neither_end() {
     let (settings, _file) = with(&[OLD], false);
     let (address, _) = serving(&settings).await;

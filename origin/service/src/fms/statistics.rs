@@ -152,10 +152,7 @@ impl Cluster {
         let after = |origin: &str| last.get(origin).copied().unwrap_or_default();
         let own = self.0.apps.report(after(self.0.apps.origin()));
         let others = self.ask_others(|name, mut client| {
-            let query = AppsQuery {
-                after: after(name),
-                metrics: false,
-            };
+            let query = AppsQuery { after: after(name) };
             boxed(async move { client.report(query).await })
         });
         // An origin that does not answer keeps its position, so its lines follow later.

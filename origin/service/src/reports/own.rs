@@ -16,7 +16,7 @@ use origin_apps::Apps;
 use origin_raft::{Leadership, RaftHandle};
 
 /// Streams in one report: as many as a person looks through, and some 100 KiB.
-pub(crate) const CARRIED_MAX: usize = 1000;
+const CARRIED_MAX: usize = 1000;
 
 /// How often the members are read while the leadership stays the same.
 const MEMBERS_EVERY: Duration = Duration::from_secs(1);

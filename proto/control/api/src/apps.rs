@@ -14,7 +14,6 @@ use crate::response::{
 pub fn query(known: &BTreeMap<String, u64>) -> AppsQuery {
     AppsQuery {
         after: known.values().copied().min().unwrap_or_default(),
-        metrics: false,
     }
 }
 

@@ -26,7 +26,7 @@ pub struct Catalog {
     /// See [`Plan::starting_soon`](crate::wire::Plan::starting_soon).
     pub starting_soon: BTreeMap<String, Option<u64>>,
     /// See [`Plan::served`](crate::wire::Plan::served).
-    pub served: Option<BTreeSet<String>>,
+    pub served: BTreeSet<String>,
 }
 
 impl Catalog {

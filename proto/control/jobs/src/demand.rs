@@ -10,7 +10,7 @@ use std::time::Instant;
 
 use crate::limits::{WAITING_MAX, WAITING_PER_ADDRESS};
 
-/// Stands for the viewers whose address is not known, such as those at an edge of 0.3.0.
+/// Stands for the viewers whose address is not known.
 pub(crate) const UNKNOWN: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// A stream that is pulled on demand, and has viewers at this edge.
@@ -27,8 +27,8 @@ pub struct Wanted {
 /// The streams to report. `served` is [`Plan::served`](crate::wire::Plan::served). The addresses take turns, each with its
 /// newest request first, so that names which never deliver cannot keep a later request out.
 #[must_use]
-pub fn select(wanted: Vec<Wanted>, served: Option<&BTreeSet<String>>) -> Vec<Wanted> {
-    let is_served = |it: &Wanted| served.is_none_or(|served| served.contains(&it.path));
+pub fn select(wanted: Vec<Wanted>, served: &BTreeSet<String>) -> Vec<Wanted> {
+    let is_served = |it: &Wanted| served.contains(&it.path);
     let (mut selected, mut waiting): (Vec<_>, Vec<_>) = wanted.into_iter().partition(is_served);
     waiting.sort_by_key(|it| Reverse(it.asked));
     let (mut counts, mut turns) = (BTreeMap::new(), Vec::new());

@@ -10,10 +10,6 @@ use crate::fallback::Memo;
 use crate::via::Via;
 use crate::{About, Definition, Kind};
 
-/// An origin that understands [`Report::has_same_rules`] says so with this header of its response.
-/// An edge of 0.4.0 renews its leases without it. Last needed for release 0.4.0.
-pub const KEEPS_RULES: &str = "selvage-keeps-rules";
-
 /// [`Report::lacks_ffmpeg`] of an edge that has not needed FFmpeg yet.
 pub const CHECKING_FFMPEG: &str = "FFmpeg is being checked";
 
@@ -44,16 +40,10 @@ pub struct Report {
     pub takes_confirmed: bool,
     /// The rules of its configuration, by name, except exchanges.
     pub rules: BTreeMap<String, About>,
-    /// The rules for fallbacks. They are apart from `rules`, because an origin of 0.3.0 could not read the report otherwise.
+    /// The rules for fallbacks, which `rules` lacks.
     pub fallbacks: BTreeMap<String, About>,
-    /// Whether the edge can read rules for fallbacks and conversions. An edge of 0.3.0 cannot.
-    /// An origin of 0.4.0 reads this field, so edges must send it. Last needed for release 0.4.0.
-    pub knows_fallbacks: bool,
     /// `rules` is left out, because the last report on this link had the same ones.
     pub has_same_rules: bool,
-    /// Whether the edge understands [`Plan::has_same_rules`].
-    /// An origin of 0.4.0 reads this field, so edges must send it. Last needed for release 0.4.0.
-    pub keeps_rules: bool,
     /// When it last loaded those rules, in milliseconds since 1970.
     pub loaded_ms: u64,
     /// Rules without a `name` whose key or URL has changed in its configuration, by their former names. Other edges may not
@@ -215,9 +205,8 @@ pub struct Plan {
     pub rules: Vec<About>,
     /// `rules` is left out, because the last plan on this link had the same ones.
     pub has_same_rules: bool,
-    /// The streams of the edge's demand that have a job or a publisher. The edge must go on reporting them. `None` from a
-    /// leader of 0.3.0, which needs all of the demand.
-    pub served: Option<BTreeSet<String>>,
+    /// The streams of the edge's demand that have a job or a publisher. The edge must go on reporting them.
+    pub served: BTreeSet<String>,
     /// Streams whose renditions no worker makes.
     pub unserved: BTreeSet<String>,
     /// Streams whose pull fails, with the code of the error, to tell their viewers.

@@ -1,10 +1,10 @@
-//! The fuzz target: cursors of clients, and reports of other nodes.
+//! The fuzz target: cursors of clients, and events of other nodes.
 
 use std::time::Duration;
 
-use crate::{Cursor, Identity, Lead, Node, Now, Report, Settings};
+use crate::{Cursor, Event, Identity, Lead, Node, Now, Report, Settings};
 
-/// Reads each line as a cursor and as a report, and lets a leader judge the result.
+/// Reads each line as a cursor and as a reported event, and lets a leader judge the result.
 ///
 /// # Panics
 /// A cursor changes when it is printed and read again, or events do not come after their cursor.
@@ -19,7 +19,14 @@ pub fn run(input: &[u8]) {
     for line in input.split(|it| *it == b'\n') {
         now.uptime += Duration::from_secs(4);
         now.wall_ms += 4_000;
-        if let Ok(report) = serde_json::from_slice::<Report>(line) {
+        if let Ok(event) = serde_json::from_slice::<Event>(line) {
+            let report = Report {
+                node: event.node.clone(),
+                source: event.source,
+                wall_ms: event.at_ms,
+                events: vec![event],
+                ..Report::default()
+            };
             node.handle_report(report, now);
         }
         node.observe(node.inspection(now), Some(&Lead::default()));
@@ -48,8 +55,7 @@ mod tests {
         ) {
             let what = serde_json::json!({"type": "stream.ended", "name": "live/a", "epoch": number, "reason": "lost"});
             let event = serde_json::json!({"source": source, "number": number, "node": "e", "at_ms": wall_ms, "what": what});
-            let report = serde_json::json!({"node": "e", "source": source, "wall_ms": wall_ms, "events": [event]});
-            super::run(format!("{report}\n{cursor}\n0\n\n0").as_bytes());
+            super::run(format!("{event}\n{cursor}\n0\n\n0").as_bytes());
         }
     }
 }

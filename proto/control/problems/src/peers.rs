@@ -357,7 +357,7 @@ fn silent_edge(name: &str) -> String {
 }
 
 fn find_lost(lead: &Lead, journal: &mut Journal, inspection: &mut Inspection) {
-    // An edge of the previous release records no event when the publisher returns.
+    // The event of a publisher's return may be late or lost.
     let names = journal.lost.keys();
     let returned = names.filter_map(|name| Some((name.clone(), lead.published.get(name)?.epoch)));
     for (name, epoch) in returned.collect::<Vec<_>>() {

@@ -1,15 +1,10 @@
 //! What a node and an origin exchange about problems and events. The crate `reports` encodes both messages.
-//!
-//! Only nodes of 0.4.0 need their JSON form. Last needed for release 0.4.0.
-
-use serde::{Deserialize, Serialize};
 
 use crate::event::{Cursor, Event};
 use crate::problem::Problem;
 
 /// What a node tells every origin.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     /// The node's name.
     pub node: String,
@@ -34,8 +29,7 @@ pub struct Report {
 }
 
 /// What an origin has of a node.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Receipt {
     /// The revision of the node's problems; `None` if the origin has none.
     pub revision: Option<u64>,

@@ -15,8 +15,7 @@ impl v1::Credit {
         }
     }
 
-    /// Confirms that the edge has received a subscription's frames up to `before`, exclusive. The confirmation is sent as a
-    /// `Credit` because origins of 0.3.0 refuse unknown messages.
+    /// Confirms that the edge has received a subscription's frames up to `before`, exclusive.
     #[must_use]
     pub const fn confirming(id: u32, before: Position) -> Self {
         let (epoch, next) = (before.epoch.0, before.seq);

@@ -23,7 +23,6 @@
 #![forbid(unsafe_code)]
 
 mod backups;
-pub mod compat;
 #[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;

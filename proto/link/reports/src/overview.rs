@@ -26,7 +26,7 @@ pub fn overview(view: &View, status: &ClusterStatus) -> ClusterOverview {
     }
     let edges = view.edges().map(|(name, it)| LiveEdge {
         name: name.to_owned(),
-        load: it.summary.load.clone(),
+        load: it.summary.load,
     });
     ClusterOverview {
         origins,
@@ -35,7 +35,7 @@ pub fn overview(view: &View, status: &ClusterStatus) -> ClusterOverview {
 }
 
 /// The members in the order of their names, as if none had answered.
-pub(crate) fn members(status: &ClusterStatus) -> Vec<OriginOverview> {
+fn members(status: &ClusterStatus) -> Vec<OriginOverview> {
     let members = status.members.iter().map(|member| OriginOverview {
         name: member.name.clone(),
         role: match (member.node == status.leader, member.voter) {

@@ -8,7 +8,7 @@ use messages::v1::node_report::Section;
 use messages::v1::{
     FromNode, NodeActivity, NodeQuestion, NodeStatistics, NodeSummary, ToNode, from_node, to_node,
 };
-use problems::{Now, Receipt, Report, UNHEARD};
+use problems::{Now, UNHEARD};
 
 use crate::health;
 use crate::survey::{ANSWER_TIMEOUT, Survey};
@@ -111,24 +111,15 @@ impl Roster {
         }
         connection.summary = (report.summary).filter(|it| it.name == connection.summary.name)?;
         let health = health::decode(&connection.summary, report.health?);
-        let receipt = self.handle_health(health, node, now);
-        let crowded = self.connections.values().filter(|it| it.summary.has_crowds);
-        let receipt = health::encode_receipt(&receipt, crowded.count());
-        let body = Some(to_node::Body::Receipt(receipt));
-        Some(ToNode { number: 0, body })
-    }
-
-    pub(crate) fn handle_health(
-        &mut self,
-        report: Report,
-        node: &mut problems::Node,
-        now: Now,
-    ) -> Receipt {
         if self.is_cut_off(now) {
             self.returned = now.uptime;
         }
         self.last_report = Some(now.uptime);
-        node.handle_report(report, now)
+        let receipt = node.handle_report(health, now);
+        let crowded = self.connections.values().filter(|it| it.summary.has_crowds);
+        let receipt = health::encode_receipt(&receipt, crowded.count());
+        let body = Some(to_node::Body::Receipt(receipt));
+        Some(ToNode { number: 0, body })
     }
 
     /// A connection has ended.
@@ -137,7 +128,11 @@ impl Roster {
             return;
         };
         let name = &closed.summary.name;
-        if self.is_connected(name) {
+        if self
+            .connections
+            .values()
+            .any(|other| other.summary.name == *name)
+        {
             return;
         }
         node.handle_disconnect(name);
@@ -145,12 +140,6 @@ impl Roster {
         if closed.role() == Role::Edge && closed.is_overdue(now) {
             self.frozen.insert(name.clone(), now.uptime);
         }
-    }
-
-    /// Whether a node has a connection.
-    #[must_use]
-    pub fn is_connected(&self, name: &str) -> bool {
-        self.connections.values().any(|it| it.summary.name == name)
     }
 
     /// Whether no node has reported lately. This origin has then just started, or was paused or cut off, or is alone.

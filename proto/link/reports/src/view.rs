@@ -6,7 +6,7 @@ use std::sync::Arc;
 use jobs::Listed;
 use jobs::conversion;
 use jobs::wire::{JobId, Status};
-use messages::v1::{Load, NodeActivity, NodeReport, NodeStatistics, NodeSummary};
+use messages::v1::{NodeActivity, NodeReport, NodeStatistics, NodeSummary};
 use problems::{Code, Now, Presence, Problem, Subject};
 
 /// Everything that one node knows about what runs.
@@ -58,8 +58,8 @@ pub struct Membership {
     pub origins: Vec<String>,
     /// The edges in the Raft log. After a restart, only the log has those that have not connected again.
     pub registered_edges: Vec<String>,
-    /// The edges with a media link, and the load that they have sent on it.
-    pub linked_edges: BTreeMap<String, Load>,
+    /// The edges with a media link.
+    pub linked_edges: Vec<String>,
     /// This origin has a leader and the newest entries. Otherwise nodes and cluster-wide problems may be missing.
     pub is_current: bool,
 }
@@ -98,18 +98,16 @@ impl View {
         for name in membership.registered_edges {
             self.node(name, Role::Edge).is_expected = true;
         }
-        for (name, load) in membership.linked_edges {
+        for name in membership.linked_edges {
             let edge = self.node(name, Role::Edge);
             (edge.is_expected, edge.is_connected) = (true, true);
-            // An edge of 0.4.0 sends no summary. Last needed for release 0.4.0.
-            edge.summary.load.get_or_insert(load);
         }
         for name in membership.origins {
             self.node(name, Role::Origin).is_expected = true;
         }
     }
 
-    /// Adds the answer of an origin that has no connection in the roster, such as this origin itself.
+    /// Adds the report of this origin, which has no connection in its own roster.
     pub fn add_origin(&mut self, report: NodeReport) {
         let summary = report.summary.unwrap_or_default();
         let origin = self.node(summary.name.clone(), Role::Origin);

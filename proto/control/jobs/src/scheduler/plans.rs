@@ -63,12 +63,10 @@ impl Scheduler {
             cluster,
             rules: Vec::new(),
             has_same_rules: true,
-            served: Some(
-                demand
-                    .filter(|it| self.served.contains(*it))
-                    .cloned()
-                    .collect(),
-            ),
+            served: demand
+                .filter(|it| self.served.contains(*it))
+                .cloned()
+                .collect(),
             unserved: self.catalog.unserved.clone(),
             failing: self.catalog.failing.clone(),
             unconverted: self.catalog.unconverted.clone(),

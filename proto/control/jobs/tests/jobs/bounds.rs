@@ -213,13 +213,12 @@ fn an_edge_reports_served_streams_and_a_share_of_each_address() {
     };
     let served = ["0", "2"].map(str::to_owned).into();
     for (addresses, waiting) in [(1, WAITING_PER_ADDRESS + 1), (100, WAITING_MAX)] {
-        let selected = select(wanted(5_000, addresses), Some(&served));
+        let selected = select(wanted(5_000, addresses), &served);
         assert_eq!(selected.len(), 2 + waiting);
         for path in ["0", "1", "2", "4999"] {
             assert!(selected.iter().any(|it| it.path == path), "{path}");
         }
     }
-    assert_eq!(select(wanted(5_000, 1), None).len(), 5_000);
 }
 
 #[test]

@@ -333,7 +333,6 @@ fn every_edge_learns_which_fallbacks_are_on_air() {
         let report = Report {
             edge: "worker".to_owned(),
             is_worker: true,
-            knows_fallbacks: true,
             jobs: vec![Status {
                 id: id.clone(),
                 epoch: 1,

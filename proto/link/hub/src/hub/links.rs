@@ -1,4 +1,4 @@
-//! The media links of an origin, with the load that their edges report.
+//! The media links of an origin.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,7 +17,8 @@ use crate::stream::{Demand, LinkId, OnLink, OutputId};
 pub struct Links {
     max: usize,
     outboxes: Mutex<BTreeMap<LinkId, Arc<Outbox>>>,
-    loads: Mutex<BTreeMap<LinkId, (EdgeId, v1::Load)>>,
+    /// The links that their edges use.
+    used: Mutex<BTreeMap<LinkId, EdgeId>>,
     /// The members of the cluster, and the links that have asked for them. Locked before `outboxes`.
     members: Mutex<(Option<v1::Members>, BTreeSet<LinkId>)>,
     /// Whether the folder for recordings takes segments. Locked before `greeted`.
@@ -32,7 +33,7 @@ impl Links {
         Self {
             max,
             outboxes: Mutex::new(BTreeMap::new()),
-            loads: Mutex::new(BTreeMap::new()),
+            used: Mutex::new(BTreeMap::new()),
             members: Mutex::new((None, BTreeSet::new())),
             is_writable: Mutex::new(true),
             greeted: Mutex::new(BTreeSet::new()),
@@ -64,7 +65,7 @@ impl Links {
     pub fn remove(&self, link: LinkId) {
         self.members.lock().1.remove(&link);
         self.greeted.lock().remove(&link);
-        self.loads.lock().remove(&link);
+        self.used.lock().remove(&link);
         self.outboxes.lock().remove(&link);
     }
 
@@ -74,22 +75,21 @@ impl Links {
         self.outboxes.lock().len()
     }
 
-    /// Stores the load that an edge reports.
-    pub fn set_load(&self, link: LinkId, edge: &EdgeId, load: v1::Load) {
-        self.loads.lock().insert(link, (edge.clone(), load));
+    /// An edge has accepted the greeting, and uses the link.
+    pub fn set_load(&self, link: LinkId, edge: &EdgeId, _: v1::Load) {
+        self.used.lock().insert(link, edge.clone());
     }
 
-    /// The edge of a link, if it has reported its load.
+    /// The edge that uses a link.
     #[must_use]
     pub fn edge_of(&self, link: LinkId) -> Option<EdgeId> {
-        self.loads.lock().get(&link).map(|(edge, _)| edge.clone())
+        self.used.lock().get(&link).cloned()
     }
 
-    /// The connected edges by name, with the load that they report.
+    /// The edges that use a link.
     #[must_use]
-    pub fn edges(&self) -> BTreeMap<EdgeId, v1::Load> {
-        // An edge that reconnects may have two links for a moment: the newer one counts.
-        self.loads.lock().values().cloned().collect()
+    pub fn edges(&self) -> BTreeSet<EdgeId> {
+        self.used.lock().values().cloned().collect()
     }
 
     /// Sends the members on a link, now and at every change.

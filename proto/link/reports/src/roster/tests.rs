@@ -1,4 +1,4 @@
-use messages::v1::{Load, NodeHealth, NodeReport};
+use messages::v1::{NodeHealth, NodeReport};
 use problems::{Identity, Lead, Presence, Settings};
 
 use super::*;
@@ -283,7 +283,7 @@ fn a_connection_speaks_for_one_node() {
 fn an_edge_with_only_a_media_link_is_listed_and_unreported() {
     let origin = Origin::start();
     let membership = Membership {
-        linked_edges: [("edge-0".to_owned(), Load::default())].into(),
+        linked_edges: vec!["edge-0".to_owned()],
         registered_edges: vec!["edge-1".to_owned()],
         ..Membership::default()
     };
