@@ -42,9 +42,6 @@ pub struct StoredSegments {
     pub segments: Vec<String>,
     pub live: bool,
     /// An origin that has answered carries the live stream, so no silent origin records it.
-    // Optional, because a node of 0.4.0 omits the field. Last needed for release 0.4.0.
-    #[serde(default)]
-    #[cfg_attr(test, schemars(skip_serializing_if = "std::ops::Not::not"))]
     pub carried: bool,
     pub recording: bool,
     /// If requested, the segment that is being recorded. It can be read for two seconds.

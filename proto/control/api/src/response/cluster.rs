@@ -52,8 +52,6 @@ pub struct Origin {
     pub role: Word<RaftRole>,
     pub up: bool,
     /// The node is shutting down, and takes no new clients or streams.
-    // Optional in the document, because an origin of 0.4.0 omits the field. Last needed for release 0.4.0.
-    #[cfg_attr(test, schemars(skip_serializing_if = "std::ops::Not::not"))]
     pub draining: bool,
     pub version: Option<String>,
 }
@@ -73,8 +71,6 @@ pub struct Edge {
     pub name: String,
     pub up: bool,
     /// The node is shutting down, and takes no new clients or streams.
-    // Optional in the document, because an origin of 0.4.0 omits the field. Last needed for release 0.4.0.
-    #[cfg_attr(test, schemars(skip_serializing_if = "std::ops::Not::not"))]
     pub draining: bool,
     /// The encoders and pushes that a draining edge keeps, and until when.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -29,12 +29,8 @@ pub struct Verdict {
     pub warning: usize,
     pub info: usize,
     /// Nodes that are shutting down.
-    // Optional in the document, because a node of 0.4.0 omits the field. Last needed for release 0.4.0.
-    #[cfg_attr(test, schemars(skip_serializing_if = "BTreeSet::is_empty"))]
     pub draining: BTreeSet<String>,
     /// Origins that have shut down in order, and are expected back.
-    // Optional in the document for the same reason. Last needed for release 0.4.0.
-    #[cfg_attr(test, schemars(skip_serializing_if = "BTreeSet::is_empty"))]
     pub stopped: BTreeSet<String>,
     /// Nodes whose problems are unknown.
     pub unreported: Vec<String>,
