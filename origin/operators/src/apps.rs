@@ -8,7 +8,8 @@ use api::response::{Applications, Deployment, Log, Reloaded};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::apps_client::AppsClient;
 use fabric::v1::apps_server::Apps as _;
-use fabric::v1::{AppDeployment, AppReload, AppsReport};
+use fabric::v1::{AppReload, AppsReport};
+use model::AppName;
 use node::task::boxed;
 use tokio::time::Instant;
 use tonic::Request;
@@ -86,15 +87,13 @@ impl Running {
         app: &str,
         files: Option<String>,
     ) -> Result<Deployment, Error> {
-        let deployment = Request::new(AppDeployment {
-            name: app.to_owned(),
-            files: files.unwrap_or_default(),
-        });
-        let deployed = decided(DEPLOY_TIMEOUT, self.apps.deploy(deployment)).await?;
+        let name = AppName::new(app).map_err(|error| Error::Invalid(error.to_string()))?;
+        let files = files.unwrap_or_default();
+        let version = decided(DEPLOY_TIMEOUT, self.apps.apps().deploy(&name, &files)).await?;
         let until = Instant::now() + CHANGE_TIMEOUT;
         loop {
             let (reports, silent) = self.reports(&BTreeMap::new()).await;
-            let answer = api::apps::deployed(&reports, &silent, app, &deployed.get_ref().version);
+            let answer = api::apps::deployed(&reports, &silent, app, &version);
             let mut awaited = self.raft.others().await;
             awaited.retain(|it| !it.is_silent() && silent.iter().any(|name| name == it.name()));
             if answer.without.is_empty() && awaited.is_empty() || Instant::now() >= until {

@@ -9,8 +9,8 @@ use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::apps_server::{Apps as AppsService, AppsServer};
 use fabric::v1::to_app::Event;
 use fabric::v1::{
-    self, AppDeployed, AppDeployment, AppList, AppReload, AppReloaded, AppsQuery, AppsReport,
-    FromApps, IngestFrame, IngestReport, PipeData, ToApp, ToApps,
+    self, AppList, AppReload, AppReloaded, AppsQuery, AppsReport, FromApps, IngestFrame,
+    IngestReport, PipeData, ToApp, ToApps,
 };
 use model::{AppInstance, AppName, InstanceName, NameError, VhostName};
 use node::shutdown::Drain;
@@ -267,16 +267,5 @@ impl AppsService for Service {
             Ok(Err(failure)) => Err(Status::failed_precondition(failure.to_string())),
             Err(error) => Err(Status::internal(error.to_string())),
         }
-    }
-
-    async fn deploy(
-        &self,
-        request: Request<AppDeployment>,
-    ) -> Result<Response<AppDeployed>, Status> {
-        let AppDeployment { name, files } = request.into_inner();
-        let app = AppName::new(&name);
-        let app = app.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let version = self.apps.deploy(&app, &files).await?;
-        Ok(Response::new(AppDeployed { version }))
     }
 }

@@ -162,12 +162,6 @@ impl Access {
         self.keys.iter().map(|(name, key)| (name.as_str(), key))
     }
 
-    /// The key with this name.
-    #[must_use]
-    pub fn key(&self, name: &str) -> Option<&Key> {
-        self.keys.get(&name.to_owned())
-    }
-
     /// The bans, in the order of their text.
     pub fn bans(&self) -> impl Iterator<Item = (&str, &Ban)> {
         self.bans.iter().map(|(whom, ban)| (whom.as_str(), ban))
