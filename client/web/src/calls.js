@@ -108,7 +108,7 @@ export class Calls {
   setPrimary(primary) {
     this.#primary = primary;
     if (primary && this.#identity && !this.#reach.has(primary)) {
-      // Its offer is under way, or its origin is of a release without numbered calls.
+      // Its offer is under way.
       this.#reach.set(primary, REACH.doubtful);
     }
     this.#choose();

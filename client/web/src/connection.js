@@ -73,9 +73,6 @@ export class NetConnection extends Emitter {
   /** Carries out a call of the server. Returns `null` if there is no such method. */
   _called = (/** @type {string} */ method, /** @type {unknown[]} */ args) => call(this.client, method, args);
 
-  /** Whether the server has increments, appends and presence, and keeps messages. */
-  _hasRooms = false;
-
   /** How long the token of {@link getToken} is valid, in milliseconds. @type {number | undefined} */
   _tokenLifetime;
 
@@ -206,7 +203,7 @@ export class NetConnection extends Emitter {
       this.#invoke("connect", [setup, ...args], {
         resolve: (info) => {
           clearTimeout(this.#timer);
-          [this.connected, this._hasRooms, this.#timer] = [true, info?.selvageRooms >= 1, undefined];
+          [this.connected, this.#timer] = [true, undefined];
           resolve(info);
           this._objects.attach(this);
           this.#tell(info);
@@ -471,7 +468,7 @@ async function refusalOfPage(address) {
     const description = `${address.host}: ${(await response.text()).trim()}`;
     return response.status === 403 ? { code: "NetConnection.Connect.Rejected", description } : null;
   } catch {
-    // The edge cannot be reached, or is of a release that does not answer this.
+    // The edge cannot be reached.
     return null;
   }
 }

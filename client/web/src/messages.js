@@ -63,7 +63,7 @@ export class Messages {
 
   /** A message has arrived. @param {Uint8Array} payload @param {string} position Empty if the edge sends no positions. */
   receive(payload, position) {
-    if (this.#owner.link.isFollowing && !this.position.advance(position)) {
+    if (this.#owner.link.isNumbered && !this.position.advance(position)) {
       return;
     }
     this.#owner.deliver(payload);
@@ -88,7 +88,7 @@ export class Messages {
     for (const [request, own] of this.#own) {
       if (request.number === number && request.state === "sent") {
         // An edge that keeps no messages does not repeat one that was delivered while this client changed edges.
-        if (!own.isEchoed && !this.#owner.link.isFollowing) {
+        if (!own.isEchoed && !this.#owner.link.isNumbered) {
           this.#owner.deliver(own.payload);
         }
         this.#succeed(request);

@@ -25,7 +25,6 @@ import { CALL_FAILED, StatusError } from "./status.js";
  * @property {unknown[]} args
  * @property {{uri: string, id: string} | null} cluster The cluster in use, and the edge that has named it.
  * @property {Map<string, string>} named The cluster that each URL has last named.
- * @property {Set<string>} unverified The URLs that have caused the warning that they name no cluster.
  * @property {boolean} mayChoose Enough edges of one cluster have accepted the client.
  * @property {((reason: Partial<Info>) => void) | null} failSetup Until the setup has ended.
  */
@@ -157,7 +156,7 @@ export class MultiConnection extends Emitter {
       (method, values) => call(this.client, method, values),
     );
     /** @type {Run} */
-    const run = { edges: [], calls, args, cluster: null, named: new Map(), unverified: new Set(), mayChoose: false, failSetup: null };
+    const run = { edges: [], calls, args, cluster: null, named: new Map(), mayChoose: false, failSetup: null };
     const open = (/** @type {NetConnection} */ connection, /** @type {string} */ uri) => this.#open(run, connection, uri);
     run.edges = list.map((uri, index) => new Edge(uri, open, () => this.#run === run && this.#changed(run.edges[index])));
     this.#run = run;
@@ -280,11 +279,6 @@ export class MultiConnection extends Emitter {
     }
     if (info?.selvageCluster) {
       this.#checkCluster(run, uri, info.selvageCluster);
-    } else if (!connection._hasRooms && run.edges.length > 1 && !run.unverified.has(uri)) {
-      run.unverified.add(uri);
-      const advice = "writes go to one server only, so all must be edges of one cluster";
-      const description = `${hostOf(uri)} does not name its cluster, as Selvage does from 0.4.0 on; ${advice}`;
-      this.#tell({ code: "NetConnection.Setup.Unverified", level: "warning", description });
     }
   }
 
@@ -377,8 +371,7 @@ export class MultiConnection extends Emitter {
     if (candidates.some(({ connection }) => connection === this.#next)) {
       return;
     }
-    // During a rolling update, the updated edges come first.
-    candidates.sort((one, other) => Number(other.connection?._hasRooms) - Number(one.connection?._hasRooms) || one.since - other.since);
+    candidates.sort((one, other) => one.since - other.since);
     const next = candidates[0]?.connection ?? null;
     [this.#next, this.#primary] = [next, null];
     this._objects.attach(null);

@@ -24,7 +24,7 @@ export class Objects {
   isOpen = false;
   /** The edge in use. @type {NetConnection | null} */
   edge = null;
-  /** Whether that edge numbers requests, and confirms each message by its number. */
+  /** Whether that edge numbers requests, confirms each message by its number, and delivers the messages that this client has missed. */
   isNumbered = false;
   /** Empty for a plain connection. */
   session = "";
@@ -46,11 +46,6 @@ export class Objects {
 
   get awaitsOutcomes() {
     return this.#multi?.awaitsOutcomes() ?? false;
-  }
-
-  /** Whether the edge in use delivers the messages that this client has missed. */
-  get isFollowing() {
-    return this.isNumbered && (this.edge?._hasRooms ?? false);
   }
 
   get hasPresence() {

@@ -1,7 +1,7 @@
 // Increments, appends and presence of one connection. They are calls with numbers of their own: `proto/wire/session/src/room.rs`.
 
 import { REPEAT_MAX, REPEAT_PAUSE } from "./outcome.js";
-import { StatusError, TOO_FAST, UNAVAILABLE, UNDECIDED, UNSUPPORTED, errorOf } from "./status.js";
+import { StatusError, TOO_FAST, UNAVAILABLE, UNDECIDED, errorOf } from "./status.js";
 
 /**
  * @typedef {import("./connection.js").NetConnection} NetConnection
@@ -90,15 +90,6 @@ export class Operations {
   /** Sends what may be sent. */
   pump() {
     const turn = this.#turn;
-    if (turn && !turn.edge._hasRooms) {
-      for (const operation of [...this.#open, ...this.#queue]) {
-        const description = `${operation.method} needs Selvage 0.4.0 or later at ${turn.edge._host}`;
-        this.fail(operation, new StatusError({ code: UNSUPPORTED, level: "error", description }));
-        // Writes of its slot have waited for it.
-        this.#link.advance();
-      }
-      return;
-    }
     for (const operation of this.#open) {
       if (operation.state === "due" && Date.now() - operation.since > REPEAT_MAX) {
         this.fail(operation, errorOf(UNAVAILABLE));
@@ -146,13 +137,7 @@ export class Operations {
     turn.calls++;
     const call = turn.edge.call(`selvage.${method}`, owner.name, ...args, number, this.#first());
     // The edge fails a call only if it has not looked at it, as when too many calls are open.
-    const result = await call.catch((error) => {
-      // An edge of 0.4.0 does not know removals. Last needed for release 0.4.0.
-      if (method === "remove" && turn.edge.connected && error.code === "NetConnection.Call.Failed") {
-        return { code: UNSUPPORTED, description: `removeItems needs Selvage 0.5.0 or later: ${error.message}` };
-      }
-      return { code: turn.edge.connected ? UNAVAILABLE : UNDECIDED, description: error.message };
-    });
+    const result = await call.catch((error) => ({ code: turn.edge.connected ? UNAVAILABLE : UNDECIDED, description: error.message }));
     turn.calls--;
     // An answer that came just before the edge was lost is still the answer.
     if (turn === this.#turn ? operation.state === "sent" : this.#open.has(operation) && result?.code === undefined) {

@@ -21,8 +21,6 @@ import { CLOSED, TOO_FAST, UNAVAILABLE, UNDECIDED, errorOf } from "./status.js";
 export class Presence {
   /** The encoded slots of present clients, by their IDs. @type {Map<string, Uint8Array>} */
   slots = new Map();
-  /** At an edge without presence, any client could have written these slots. */
-  isTrusted = false;
   /** The newest state of this client. @type {Wish} */
   wanted = { data: undefined };
 
@@ -65,7 +63,7 @@ export class Presence {
     if (this.#isStale && (self || !this.#isCalling)) {
       const before = this.#shown;
       [this.#shown, this.#isStale] = [new Map(), false];
-      for (const id of this.isTrusted ? [...this.slots.keys()].sort() : []) {
+      for (const id of [...this.slots.keys()].sort()) {
         const [data, known] = [/** @type {Uint8Array} */ (this.slots.get(id)), before.get(id)];
         const isKnown = known && isEqual(known.data, data) && known.peer.isSelf === (id === self);
         this.#shown.set(id, isKnown ? known : { data, peer: peerOf(id, data, id === self) });

@@ -48,9 +48,6 @@ export const NO_WRITE_ACCESS = "SharedObject.NoWriteAccess";
 /** The client exceeds the rate limit of its access rule. */
 export const TOO_FAST = "SharedObject.TooFast";
 
-/** The edge or an origin is too old for `increment`, `append` and presence. */
-export const UNSUPPORTED = "SharedObject.Unsupported";
-
 /** Statuses of objects have no description on the wire. */
 const DESCRIPTIONS = new Map([
   [BAD_PERSISTENCE, "the object exists with the other persistence"],

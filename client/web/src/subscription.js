@@ -157,7 +157,7 @@ export class Subscription {
 
   /** Hands the connection what can be sent. @param {boolean} mayOpen An edge opens one object of a name at a time. */
   prepare(mayOpen) {
-    const { edge, isFollowing } = this.link;
+    const { edge, isNumbered } = this.link;
     if (this.isReady) {
       this.slots.prepare();
     }
@@ -165,7 +165,7 @@ export class Subscription {
       this.presence.prepare();
     } else if (edge && mayOpen && this.isActive && !this.isOpening && !this.isUnused && this.#retry === undefined) {
       this.isOpening = true;
-      const follow = isFollowing ? [{ type: EVENT.status, name: FOLLOW, level: this.messages.position.text }] : [];
+      const follow = isNumbered ? [{ type: EVENT.status, name: FOLLOW, level: this.messages.position.text }] : [];
       edge._send(this.encode([...follow, { type: EVENT.use }], this.#isContinued ? this.version : 0));
     }
   }
@@ -311,18 +311,16 @@ export class Subscription {
   #accept(version, events) {
     const { position } = this.messages;
     const before = new Map(this.slots.values);
-    const hasGap = this.#isContinued && !(this.link.isFollowing && position.text);
+    const hasGap = this.#isContinued && !(this.link.isNumbered && position.text);
     [this.isOpening, this.isReady, this.#isContinued, this.version] = [false, true, true, version];
     [this.hasSlots, this.isStalled, this.#refreshes] = [true, false, 0];
-    position.text = this.link.isFollowing ? position.text : "";
+    position.text = this.link.isNumbered ? position.text : "";
     this.slots.apply(events, false);
     this.slots.keepEqual(before);
-    this.presence.isTrusted = this.link.edge?._hasRooms ?? false;
     this.presence.touch();
     this.#members.forEach((member) => this.#greet(member));
     if (hasGap) {
-      const why = this.link.isFollowing ? "the previous edge told no position" : `${this.link.edge?._host} needs Selvage 0.4.0 or later to keep them`;
-      this.tell({ code: MISSED, level: "warning", description: `Messages may be missing: ${why}.` });
+      this.tell({ code: MISSED, level: "warning", description: "Messages may be missing: the previous edge told no position." });
     }
   }
 
@@ -359,8 +357,7 @@ export class Subscription {
       return;
     }
     this.report(this.slots.apply(events, hasMark || code !== undefined));
-    // An edge of release 0.2.0 refuses a numbered batch with a value that is too large without the mark.
-    if (request && code && (hasMark || this.link.isNumbered)) {
+    if (request && code && hasMark) {
       this.refuse(request, code);
     } else if (code) {
       this.slots.noteRefusal(events, code);

@@ -55,22 +55,6 @@ test("an edge of another cluster that answers late is never used", async (t) => 
   assert.match(errors[0], /different clusters/);
 });
 
-for (const [name, urls, greet, warned] of [
-  ["two servers of release 0.3.0", URLS, accept(), ["first.invalid", "second.invalid"]],
-  ["one server of release 0.3.0", URLS[0], accept(), []],
-  ["two edges that name their cluster", URLS, accept({ selvageCluster: "a" }), []],
-]) {
-  test(`${name}: ${warned.length} warnings that the cluster is unknown, also after a reconnect`, async (t) => {
-    const { edges, clock } = serve(t, greet);
-    const [connection, told] = [new MultiConnection(), []];
-    connection.addEventListener("netStatus", ({ info }) => info.code.endsWith(".Unverified") && told.push(info.description.split(" ")[0]));
-    await connection.connect(urls);
-    await edges[0].lose();
-    await clock.pass(1000);
-    assert.deepEqual([told, connection.connected], [warned, true]);
-  });
-}
-
 test("a cluster that was founded anew gets a new session", async (t) => {
   let selvageCluster = "old";
   const { connection, edges, clock } = await connect(t, { greet: (call) => accept({ selvageCluster })(call) });

@@ -73,10 +73,8 @@ class Edge {
   }
 }
 
-/** Accepts a client as release 0.3.0 does, with further properties of the status. */
+/** Accepts a client, with further properties of the status. */
 export const accept = (more) => (call) => call.resolve({ code: "NetConnection.Connect.Success", level: "status", ...more });
-
-export const ROOMS = accept({ selvageRooms: 1 });
 
 /** `edges` gets one entry for each socket that a client opens. `greet` answers `connect`. */
 export function serve(test, greet = accept()) {

@@ -12,7 +12,7 @@ const { change, remove, send, success, useSuccess } = events;
 async function stage(t, clusterOf = (host) => host) {
   const { edges, clock } = serve(t, (call, { host }) => {
     const selvageCluster = clusterOf(host);
-    return selvageCluster ? accept({ selvageRooms: 1, selvageCluster })(call) : call.fail({ code: "NetConnection.Connect.Failed" });
+    return selvageCluster ? accept({ selvageCluster })(call) : call.fail({ code: "NetConnection.Connect.Failed" });
   });
   const [connection, statuses] = [new MirrorConnection(URLS), []];
   connection.addEventListener("netStatus", ({ info }) => statuses.push(info));

@@ -63,7 +63,7 @@ export class Cluster {
       const id = args[0].selvageSession;
       link.session = this.#sessions.get(id) ?? { id, last: 0, answers: new Map(), results: new Map() };
       this.#sessions.set(id, link.session);
-      resolve({ code: "NetConnection.Connect.Success", selvageRooms: 1, selvageCluster: "1" });
+      resolve({ code: "NetConnection.Connect.Success", selvageCluster: "1" });
     } else if (method === "selvage.resume") {
       link.next = args[1];
       resolve(true);

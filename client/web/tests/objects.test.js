@@ -9,23 +9,18 @@ import { MARK, changesOf, connect, events, idle, open, watch } from "./edges.js"
 
 const { change, remove, send, status, success, useSuccess } = events;
 
-for (const [release, mark] of [
-  ["0.2.0", []],
-  ["0.3.0", [remove(MARK)]],
-]) {
-  test(`a value that an edge of ${release} refuses as too large does not block later writes`, async (t) => {
-    const { edges, board, changes } = await connect(t);
-    board.setProperty("large", "x".repeat(70_000));
-    board.setProperty("small", 1);
-    await idle();
-    const sent = edges[0].requests.length;
-    await edges[0].update(status("NoWriteAccess"), remove("large"), ...mark);
-    assert.deepEqual(changes, ["reject large SharedObject.NoWriteAccess"]);
-    assert.equal(edges[0].requests.length, sent + 1);
-    await edges[0].update(success("small"), remove(MARK));
-    assert.deepEqual({ ...board.data }, { small: 1 });
-  });
-}
+test("a value that the edge refuses as too large does not block later writes", async (t) => {
+  const { edges, board, changes } = await connect(t);
+  board.setProperty("large", "x".repeat(70_000));
+  board.setProperty("small", 1);
+  await idle();
+  const sent = edges[0].requests.length;
+  await edges[0].update(status("NoWriteAccess"), remove("large"), remove(MARK));
+  assert.deepEqual(changes, ["reject large SharedObject.NoWriteAccess"]);
+  assert.equal(edges[0].requests.length, sent + 1);
+  await edges[0].update(success("small"), remove(MARK));
+  assert.deepEqual({ ...board.data }, { small: 1 });
+});
 
 test("the refusal of a used-up number is not taken for that of the next request", async (t) => {
   const { connection, edges, board, changes } = await connect(t);

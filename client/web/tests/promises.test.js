@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { MultiConnection, NetConnection, NetStream, SharedObject } from "../src/index.js";
-import { MARK, ROOMS, URLS, connect, events, idle, serve, watch } from "./edges.js";
+import { MARK, URLS, accept, connect, events, idle, serve, watch } from "./edges.js";
 
 /** Everything that returns a promise. */
 const REQUESTS = {
@@ -47,7 +47,7 @@ for (const Connection of [NetConnection, MultiConnection]) {
   for (const [fate, [strike, seconds]] of Object.entries(FATES)) {
     test(`every promise settles when a ${Connection.name} ${fate}`, async (t) => {
       let scene;
-      const { edges, clock } = serve(t, (call) => scene.isFrozen || ROOMS(call));
+      const { edges, clock } = serve(t, (call) => scene.isFrozen || accept()(call));
       for (const stage of STAGES) {
         for (const isEarly of [true, false]) {
           edges.length = 0;
@@ -107,7 +107,7 @@ for (const Connection of [NetConnection, MultiConnection]) {
 }
 
 test("requests of an object that is closed or was never connected are rejected", async (t) => {
-  const { board, clock } = await connect(t, { greet: ROOMS });
+  const { board, clock } = await connect(t);
   board.close();
   for (const object of [board, SharedObject.getRemote("never")]) {
     const watched = ["set", "update", "increment", "append", "emit", "setPresence"].map((name) => watch(REQUESTS[name]({ board: object })));

@@ -4,26 +4,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { SharedObject } from "../src/index.js";
-import { MARK, ROOMS, URLS, accept, connect, events, idle, watch } from "./edges.js";
+import { MARK, connect, events, idle, watch } from "./edges.js";
 
 const { change, remove, send, status, success, useSuccess } = events;
 
-test("a server of release 0.3.0 is named as the reason, and blocks no write", async (t) => {
-  const { board, edges } = await connect(t);
-  const refused = [board.increment("a"), board.append("b", 1), board.setPresence(1)].map(watch);
-  const written = watch(board.set("a", 1));
-  await edges[0].update(success("a"), remove(MARK));
-  const expected = ["increment", "append", "presence"].map((name) => ({
-    outcome: "SharedObject.Unsupported",
-    message: `${name} needs Selvage 0.4.0 or later at first.invalid`,
-  }));
-  assert.deepEqual([refused, written.outcome, edges[0].calls], [expected, { value: undefined }, []]);
-  await edges[0].update(change("selvage.presence:forged", { identity: "admin" }));
-  assert.deepEqual(board.presence, []);
-});
-
 test("writes and increments of one slot keep the program's order", async (t) => {
-  const { board, edges } = await connect(t, { greet: ROOMS });
+  const { board, edges } = await connect(t);
   [board.set("n", 0), board.increment("n"), board.set("n", 5), board.increment("other")].forEach(watch);
   await idle();
   assert.deepEqual([edges[0].count("requestChange"), edges[0].calls.map(({ args }) => args[1])], [1, ["other"]]);
@@ -35,7 +21,7 @@ test("writes and increments of one slot keep the program's order", async (t) => 
 });
 
 test("the refusal of a repeated increment says nothing about the first attempt", async (t) => {
-  const { board, edges } = await connect(t, { greet: ROOMS });
+  const { board, edges } = await connect(t);
   const added = watch(board.increment("n"));
   await edges[0].lose();
   await edges[1].update(useSuccess());
@@ -46,7 +32,7 @@ test("the refusal of a repeated increment says nothing about the first attempt",
 });
 
 test("with awaitOutcomes, a repeated increment that exceeds the rate is repeated again", async (t) => {
-  const { board, clock, connection, edges } = await connect(t, { greet: ROOMS });
+  const { board, clock, connection, edges } = await connect(t);
   connection.awaitOutcomes = true;
   const added = board.increment("n");
   await edges[0].lose();
@@ -57,20 +43,19 @@ test("with awaitOutcomes, a repeated increment that exceeds the rate is repeated
   assert.equal(await added, 7);
 });
 
-test("a removal has its count, and an edge of release 0.4.0 is named as the reason", async (t) => {
-  const { board, edges } = await connect(t, { greet: ROOMS });
-  const [removed, refused] = [{ id: 7 }, "spam"].map((pattern) => watch(board.removeItems("chat", pattern)));
+test("a removal has its count", async (t) => {
+  const { board, edges } = await connect(t);
+  const removed = watch(board.removeItems("chat", { id: 7 }));
   await idle();
-  const [first, second] = edges[0].calls;
-  assert.deepEqual([first.method, first.args[1], first.args[2].id], ["selvage.remove", "chat", 7]);
-  first.resolve({ value: 2 });
-  second.fail({ code: "NetConnection.Call.Failed" });
+  const [call] = edges[0].calls;
+  assert.deepEqual([call.method, call.args[1], call.args[2].id], ["selvage.remove", "chat", 7]);
+  call.resolve({ value: 2 });
   await idle();
-  assert.deepEqual([removed.outcome, refused.outcome], [{ value: 2 }, "SharedObject.Unsupported"]);
+  assert.deepEqual(removed.outcome, { value: 2 });
 });
 
 test("with awaitOutcomes, an append does not overtake one that is repeated", async (t) => {
-  const { board, clock, connection, edges } = await connect(t, { greet: ROOMS });
+  const { board, clock, connection, edges } = await connect(t);
   connection.awaitOutcomes = true;
   watch(board.append("chat", "A"));
   await idle();
@@ -84,7 +69,7 @@ test("with awaitOutcomes, an append does not overtake one that is repeated", asy
 });
 
 test("with awaitOutcomes, appends keep their order if the majority returns while they are repeated", async (t) => {
-  const { board, clock, connection, edges } = await connect(t, { greet: ROOMS });
+  const { board, clock, connection, edges } = await connect(t);
   connection.awaitOutcomes = true;
   [1, 2, 3].forEach((item) => watch(board.append("chat", item)));
   await edges[0].lose();
@@ -99,7 +84,7 @@ test("with awaitOutcomes, appends keep their order if the majority returns while
 });
 
 test("after SessionLost, a client dials its edges again with a new session", async (t) => {
-  const { clock, edges } = await connect(t, { greet: ROOMS });
+  const { clock, edges } = await connect(t);
   const [session] = edges[0].resumes[0];
   edges[0].peer.command("onStatus", 0, null, { code: "NetConnection.Connect.SessionLost", level: "warning" });
   await clock.pass(3000);
@@ -113,7 +98,7 @@ test("an object's name that would close the connection is refused", () => {
 });
 
 test("presence is apart from the data, and only the newest state is sent", async (t) => {
-  const { board, edges, changes, clock } = await connect(t, { greet: ROOMS });
+  const { board, edges, changes, clock } = await connect(t);
   const joined = [];
   board.addEventListener("presence", (event) => joined.push(...event.joined));
   const applied = Promise.all([1, 2, 3].map((state) => board.setPresence(state)));
@@ -128,24 +113,19 @@ test("presence is apart from the data, and only the newest state is sent", async
   assert.throws(() => board.setProperty("selvage.presence:me", 1), /reserved/);
 });
 
-for (const [name, greet, notice] of [
-  ["the cluster no longer has them", ROOMS, [status("Missed", "warning")]],
-  ["second.invalid needs Selvage 0.4.0", (call, url) => (url.href === URLS[0] ? ROOMS : accept())(call), []],
-]) {
-  test(`missed messages are reported if ${name}`, async (t) => {
-    const { board, edges } = await connect(t, { greet });
-    const missed = [];
-    board.addEventListener("missed", ({ info }) => missed.push(info.description));
-    await edges[0].update(status("Passed", "1.5.0"));
-    await edges[0].lose();
-    await edges[1].update(useSuccess());
-    await edges[1].update(...notice);
-    assert.deepEqual(missed.map((text) => text.includes(name)), [true]);
-  });
-}
+test("missed messages are reported if the cluster no longer has them", async (t) => {
+  const { board, edges } = await connect(t);
+  const missed = [];
+  board.addEventListener("missed", ({ info }) => missed.push(info.description));
+  await edges[0].update(status("Passed", "1.5.0"));
+  await edges[0].lose();
+  await edges[1].update(useSuccess());
+  await edges[1].update(status("Missed", "warning"));
+  assert.deepEqual(missed, ["Messages may be missing: the cluster no longer has them."]);
+});
 
 test("positions beyond 2^53 are compared exactly", async (t) => {
-  const { board, edges } = await connect(t, { greet: ROOMS });
+  const { board, edges } = await connect(t);
   const heard = [];
   board.on("note", (at) => heard.push(at));
   for (const [at, position] of ["1.9007199254740992.0", "1.9007199254740993.0", "1.9007199254740992.0", "1.9007199254740993.1", "2.1.0"].entries()) {
@@ -171,7 +151,7 @@ test("a subscriber is called at once, and then only if something has changed", a
 });
 
 test("an object is not ready while its edge has lost the cluster, and that is no refusal", async (t) => {
-  const { edges, board } = await connect(t, { greet: ROOMS });
+  const { edges, board } = await connect(t);
   const [seen, refusals] = [[], []];
   board.subscribe(() => seen.push(board.ready));
   board.addEventListener("netStatus", ({ info }) => refusals.push(info.code));

@@ -8,11 +8,11 @@ import { TYPE } from "../src/chunks.js";
 import { encodeValues } from "../src/events.js";
 import { MultiConnection, NetStream } from "../src/index.js";
 import { camera } from "./camera.js";
-import { ROOMS, URLS, idle, serve, watch } from "./edges.js";
+import { URLS, idle, serve, watch } from "./edges.js";
 
 /** Two edges. Each logs the commands and the media of its streams. */
 async function stage(t) {
-  const { edges, clock } = serve(t, ROOMS);
+  const { edges, clock } = serve(t);
   const connection = new MultiConnection();
   await connection.connect(URLS);
   await idle();

@@ -6,10 +6,10 @@ import { test } from "node:test";
 import { call } from "../src/call.js";
 import { EVENT, copyOf } from "../src/events.js";
 import { SharedObject } from "../src/index.js";
-import { ROOMS, connect, events, idle } from "./edges.js";
+import { connect, events, idle } from "./edges.js";
 
 test("values that AMF0 lacks are refused on every way, also inside others", async (t) => {
-  const { connection, board, edges } = await connect(t, { greet: ROOMS });
+  const { connection, board, edges } = await connect(t);
   const values = [new Uint8Array(1), new ArrayBuffer(1), new Map(), new Set(), /a/, new Error(), new URL("a:b"), Promise.resolve(), 1n, Symbol(), { "": 1 }];
   for (const value of values.flatMap((one) => [one, { nested: [one] }])) {
     assert.throws(() => board.setProperty("a", value), TypeError);
