@@ -17,6 +17,7 @@ TESTS = pathlib.Path(__file__).parent
 ROOT = TESTS.parent.parent
 CHART = TESTS.parent / "selvage"
 VERSION = yaml.safe_load((CHART / "Chart.yaml").read_text())["appVersion"]
+PREVIOUS_COMMIT = (ROOT / "tools/releases.txt").read_text().split()[-1]
 EXAMPLES = {path.stem: path for path in sorted((TESTS.parent / "examples").glob("*.yaml"))}
 CASES = EXAMPLES | {"defaults": None, "everything": TESTS / "everything.yaml"}
 

@@ -92,14 +92,3 @@ def test_rules_of_the_user_replace_those_of_the_chart():
     args, key = helm_test(rendered)
     assert args[:2] == ["so", "get"] and key is None
     assert mounted(render(merged(own, {"access": {"existingSecret": "studio"}}))) == "studio"
-
-
-def test_values_of_an_older_release_get_a_key(tmp_path):
-    """`helm upgrade --reuse-values` replaces the defaults by those of the installed chart."""
-    copy = tmp_path / "selvage"
-    shutil.copytree(chart.CHART, copy)
-    values = yaml.safe_load((copy / "values.yaml").read_text())
-    del values["access"]
-    (copy / "values.yaml").write_text(yaml.safe_dump(values))
-    rendered = render(chart=copy, upgrade=True)
-    assert mounted(rendered) == rendered.one("Secret")["metadata"]["name"]

@@ -66,7 +66,6 @@ def test_an_upgrade_keeps_only_the_configurations_that_pods_of_the_release_mount
         data = {"edge.toml": f'id = "{name}"\n'}
         return [pod, {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": data}]
 
-    # The chart of 0.4.0 has names without a hash.
     objects = mounted("demo-selvage-edge") * 2 + mounted(current) + mounted("evicted", phase="Failed")
     objects += mounted("foreign", instance="other") + mounted("unused")[1:] + mounted("deleted")[:1]
     with cluster(origins, *objects) as kubeconfig:

@@ -69,12 +69,10 @@ def test_an_unknown_host_is_a_placeholder_and_the_notes_say_what_to_set() -> Non
     assert advice not in notes and "rtmp://in.example.com:1935/live/a?key=" in notes
 
 
-def test_own_urls_and_earlier_images_get_no_variable() -> None:
+def test_own_urls_get_no_variable() -> None:
     own = nested("config.publish.urls", ["rtmp://a.example.com:80"])
     assert urls(own) == urls(INGEST | own, "ingest") == []
     assert config({"edge": own}, "edge")["publish"]["urls"] == own["config"]["publish"]["urls"]
-    assert urls(NAMED, image={"tag": "0.4.0"}) == []
-    assert urls(NAMED, image={"tag": "0.40.0"}) == plain("in.example.com")
 
 
 def test_addresses_that_cannot_work_are_refused() -> None:

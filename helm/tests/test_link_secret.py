@@ -65,16 +65,10 @@ def assert_mounted(rendered: Rendered, secret: str) -> None:
             assert volume["items"] == [{"key": "secret", "path": file.name}], name
 
 
-def earlier() -> Object:
-    """The StatefulSet of a chart without these settings."""
-    made = json.loads(json.dumps(render().origins()))
-    del made["metadata"]["annotations"]
+def unprotected() -> Object:
+    """The StatefulSet of a release that was installed without a link secret."""
+    made: Object = render().origins()
     return made
-
-
-def test_an_upgrade_from_a_chart_without_rollback_hooks_adds_no_origins(helm: Helm) -> None:
-    with pytest.raises(ValueError, match="in a second upgrade"):
-        helm({"origin": {"replicas": 5}}, earlier())
 
 
 def test_a_new_installation_is_strict_and_upgrades_keep_that(helm: Helm) -> None:
@@ -93,12 +87,12 @@ def test_a_new_installation_is_strict_and_upgrades_keep_that(helm: Helm) -> None
         assert (again.origins(), again.edges()) == (first.origins(), first.edges())
 
 
-def test_an_earlier_release_gets_the_secret_only_in_two_steps(helm: Helm) -> None:
-    upgraded = helm({}, earlier())
+def test_a_running_release_gets_the_secret_only_in_two_steps(helm: Helm) -> None:
+    upgraded = helm({}, unprotected())
     assert not upgraded.of("Secret")
     assert (variables(upgraded.origins()), variables(upgraded.edges())) == ({"OPEN"}, set())
     with pytest.raises(ValueError, match="optional first"):
-        helm(mode("required"), earlier())
+        helm(mode("required"), unprotected())
 
     optional = helm(mode("optional") | {"origin": {"remove": {"members": [7]}}}, upgraded.origins())
     assert variables(optional.origins()) == {"SECRET_FILE", "SECRET_OPTIONAL", "OPEN"}
@@ -135,13 +129,3 @@ def test_values_override_the_defaults_of_a_new_installation(helm: Helm) -> None:
     assert_mounted(own, "mine")
     for values in ({"access": {"trustLoopback": True}}, {"edge": {"config": {"access": {"trust_loopback": True}}}}):
         assert variables(helm(values).edges()) == {"SECRET_FILE"}
-
-
-def test_the_values_of_an_older_release_are_accepted(tmp_path: Path) -> None:
-    """`helm upgrade --reuse-values` replaces the defaults by those of the installed chart."""
-    copy = tmp_path / "selvage"
-    shutil.copytree(chart.CHART, copy)
-    values = yaml.safe_load((copy / "values.yaml").read_text())
-    del values["linkSecret"], values["access"]["trustLoopback"]
-    (copy / "values.yaml").write_text(yaml.safe_dump(values))
-    assert render(chart=copy, upgrade=True).origins() == render(upgrade=True).origins()

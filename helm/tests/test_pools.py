@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -144,7 +145,8 @@ def test_the_notes_name_a_missing_source_of_metrics() -> None:
 def test_the_defaults_of_the_released_chart_give_the_same_objects(case: str, tmp_path: Path) -> None:
     """`helm upgrade --reuse-values` replaces the defaults by those of the installed chart."""
     copy = shutil.copytree(chart.CHART, tmp_path / "selvage")
-    shutil.copy(chart.TESTS / "released-values.yaml", copy / "values.yaml")
+    released = ["git", "-C", str(chart.ROOT), "show", f"{chart.PREVIOUS_COMMIT}:helm/selvage/values.yaml"]
+    (copy / "values.yaml").write_bytes(subprocess.check_output(released))
 
     def objects(source: Path) -> list[Object]:
         return [each for each in render(values_of(case), chart=source, upgrade=True) if each["kind"] != "Secret"]

@@ -33,13 +33,9 @@ def times(rendered: Rendered) -> dict[str, tuple[str | None, int]]:
     ("values", "edge", "worker"),
     [
         ({}, ("43200s", 43245), ("43200s", 43215)),
-        # As with --reuse-values from an older release.
-        (drain(publisherSeconds=None), ("43200s", 43245), ("43200s", 43215)),
         (drain(publisherSeconds=60), ("60s", 345), ("60s", 75)),
         (drain(publisherSeconds=0), (None, 345), (None, 30)),
         ({"edge": {"config": {"publish": {"keep": "9s"}}}}, ("43200s", 43245), ("43200s", 43215)),
-        ({"image": {"tag": "0.4.0"}}, (None, 345), (None, 30)),
-        ({"workers": {"image": {"tag": "0.4.0-ffmpeg"}}}, ("43200s", 43245), (None, 30)),
     ],
 )
 def test_the_grace_period_covers_the_time_of_publishers(values: Object, edge: object, worker: object) -> None:
@@ -49,6 +45,7 @@ def test_the_grace_period_covers_the_time_of_publishers(values: Object, edge: ob
 def test_the_time_has_one_source_and_the_limit_of_the_program() -> None:
     assert "edge.drain.publisherSeconds" in refusal({"workers": {"config": {"publish": {"drain_grace": "1h"}}}})
     assert "publisherSeconds" in refusal(drain(publisherSeconds=86401))
+    assert "publisherSeconds" in refusal(drain(publisherSeconds=None))
 
 
 def test_only_edges_with_nodes_of_their_own_may_delay_a_rollout_for_a_broadcast() -> None:

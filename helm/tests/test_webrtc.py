@@ -14,7 +14,7 @@ def test_the_configuration_has_only_the_keys_that_were_asked_for():
     def settings(webrtc):
         return tomllib.loads(render({"edge": {"webrtc": webrtc}}).config("edge")).get("webrtc")
 
-    assert settings({}) is None, "the images of 0.3.0 refuse the table"
+    assert settings({}) is None
     assert settings({"enabled": False}) == {"enabled": False}
     assert settings({"addresses": ["udp://192.0.2.1:1935"]}) == {"addresses": ["udp://192.0.2.1:1935"]}
     assert "edge.webrtc.addresses" in refusal({"edge": {"config": {"webrtc": {"addresses": ["a"]}}}})

@@ -55,8 +55,8 @@ apps.folder: apps.configMaps or apps.existingClaim
 {{- define "selvage.refuseKeys" -}}
 {{- $v := .Values -}}
 {{- $tables := dict "origin.config" $v.origin.config "edge.config" $v.edge.config -}}
-{{- $_ := set $tables "edge.ingest.config" (dig "ingest" "config" dict $v.edge) -}}
-{{- $_ = set $tables "workers.config" ($v.workers | default dict).config -}}
+{{- $_ := set $tables "edge.ingest.config" $v.edge.ingest.config -}}
+{{- $_ = set $tables "workers.config" $v.workers.config -}}
 {{- range $where, $table := $tables -}}
 {{- $keys := include (ternary "selvage.originKeys" "selvage.edgeKeys" (eq $where "origin.config")) $ | fromYaml -}}
 {{- if eq $where "edge.ingest.config" }}{{ $_ := set $keys "webrtc.addresses" "edge.ingest.webrtc.addresses" }}{{ end -}}

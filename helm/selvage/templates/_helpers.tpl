@@ -79,12 +79,9 @@ helm.sh/chart: {{ printf "%s-%s" $root.Chart.Name $root.Chart.Version | replace 
 {{- .Values.edge.tls.existingSecret | default (printf "%s-edge-tls" (include "selvage.fullname" .)) -}}
 {{- end }}
 
-{{/*
-The Secret with the publish key, or nothing if everybody may publish or edge.config.access has the rules.
-The values of an older release, kept by --reuse-values, have no `access`.
-*/}}
+{{/* The Secret with the publish key, or nothing if everybody may publish or edge.config.access has the rules. */}}
 {{- define "selvage.publishKey" -}}
-{{- $access := .Values.access | default dict -}}
+{{- $access := .Values.access -}}
 {{- if not (or $access.open .Values.edge.config.access) -}}
 {{- $access.existingSecret | default (printf "%s-publish-key" (include "selvage.fullname" .)) -}}
 {{- end -}}
@@ -93,7 +90,7 @@ The values of an older release, kept by --reuse-values, have no `access`.
 {{/* The Secret that edges mount at /etc/selvage/access. Rules in edge.config.access may name its files. */}}
 {{- define "selvage.accessSecret" -}}
 {{- if .Values.edge.config.access -}}
-{{- (.Values.access | default dict).existingSecret -}}
+{{- .Values.access.existingSecret -}}
 {{- else -}}
 {{- include "selvage.publishKey" . -}}
 {{- end -}}
@@ -101,9 +98,9 @@ The values of an older release, kept by --reuse-values, have no `access`.
 
 {{/* How browsers reach the edges through the Ingress or the HTTPRoute; nothing without them. */}}
 {{- define "selvage.publicUrl" -}}
-{{- $web := .Values.web | default dict -}}
-{{- if or (dig "ingress" "enabled" false $web) (dig "httpRoute" "enabled" false $web) -}}
-{{ dig "https" true $web | ternary "https" "http" }}://{{ $web.host }}
+{{- $web := .Values.web -}}
+{{- if or $web.ingress.enabled $web.httpRoute.enabled -}}
+{{ $web.https | ternary "https" "http" }}://{{ $web.host }}
 {{- end -}}
 {{- end }}
 
@@ -163,13 +160,13 @@ metrics: {{ toJson (dict "streams" (int64 .)) }}
 
 {{/* "true" if clients reach the edges by SRT. The argument is the values of an edge. */}}
 {{- define "selvage.hasSrt" -}}
-{{- $enabled := dig "srt" "enabled" nil . -}}
+{{- $enabled := .srt.enabled -}}
 {{- if ternary $enabled .rtmfp.enabled (kindIs "bool" $enabled) }}true{{ end -}}
 {{- end }}
 
 {{/* "true" if clients reach the edges by UDP. The argument is the values of an edge. */}}
 {{- define "selvage.hasUdp" -}}
-{{- if or .rtmfp.enabled (include "selvage.hasSrt" .) (dig "webrtc" "enabled" nil .) }}true{{ end -}}
+{{- if or .rtmfp.enabled (include "selvage.hasSrt" .) .webrtc.enabled }}true{{ end -}}
 {{- end }}
 
 {{- define "selvage.edgeConfig" -}}
@@ -189,14 +186,13 @@ listen:
   {{- end }}
 rtmfp:
   enabled: {{ $values.edge.rtmfp.enabled }}
-{{- /* The images of 0.3.0 do not know these keys, so they are only set on request. */}}
-{{- if eq (toString (dig "srt" "enabled" nil $values.edge)) "false" }}
+{{- if eq (toString $values.edge.srt.enabled) "false" }}
 srt:
   enabled: false
 {{- end }}
-{{- if eq (toString (dig "webrtc" "enabled" nil $values.edge)) "false" }}
+{{- if eq (toString $values.edge.webrtc.enabled) "false" }}
 webrtc: {enabled: false}
-{{- else if dig "webrtc" "addresses" nil $values.edge }}
+{{- else if $values.edge.webrtc.addresses }}
 webrtc: {addresses: {{ toJson $values.edge.webrtc.addresses }}}
 {{- end }}
 {{- if $values.edge.tls.enabled }}
@@ -204,7 +200,7 @@ tls:
   cert: /etc/selvage/tls/tls.crt
   key: /etc/selvage/tls/tls.key
 {{- end }}
-{{- if (.Values.access | default dict).open }}
+{{- if .Values.access.open }}
 access: {open: true}
 {{- else if include "selvage.publishKey" . }}
 access:
@@ -280,7 +276,7 @@ true
 {{/* Whether other pods reach the admin port: origins for backups, edges for admin.service.from. Takes (list $ "edge"). */}}
 {{- define "selvage.adminIsOpen" -}}
 {{- $values := (index . 0).Values -}}
-{{- if ternary ($values.backup | default dict).schedule (and (not $values.edge.isExtraPool) (dig "service" "from" list $values.admin)) (eq (index . 1) "origin") -}}
+{{- if ternary $values.backup.schedule (and (not $values.edge.isExtraPool) $values.admin.service.from) (eq (index . 1) "origin") -}}
 true
 {{- end -}}
 {{- end }}
@@ -430,7 +426,7 @@ readinessProbe:
 {{- $all := (index . 0).Values -}}
 {{- $values := index . 3 -}}
 {{- $extra := list $values.extraEnv $values.envFrom $values.extraVolumes $values.extraVolumeMounts $values.tls $values.secrets -}}
-{{- $secrets := list $all.admin.existingSecret ($all.access | default dict).existingSecret (include "selvage.sharedSecret" (index . 0)) -}}
+{{- $secrets := list $all.admin.existingSecret $all.access.existingSecret (include "selvage.sharedSecret" (index . 0)) -}}
 {{- $extra = concat $extra $secrets (list $all.linkTLS $all.apps.configMaps) | compact -}}
 selvage/settings: {{ list (index . 1) (index . 2) $extra | toJson | sha256sum | trunc 16 | quote }}
 {{- end }}

@@ -16,8 +16,8 @@ What is installed, as YAML. `state` is one of:
 {{- $found = or $found (lookup "apps/v1" "Deployment" .Release.Namespace (printf "%s-edge" (include "selvage.fullname" .))) -}}
 {{- if $found -}}
 state: running
-linkSecret: {{ dig "metadata" "annotations" "selvage/link-secret" "disabled" $found }}
-trustLoopback: {{ dig "metadata" "annotations" "selvage/trust-loopback" "true" $found | quote }}
+linkSecret: {{ index $found.metadata.annotations "selvage/link-secret" | required "upgrade to the previous version of the chart first." }}
+trustLoopback: {{ index $found.metadata.annotations "selvage/trust-loopback" | quote }}
 {{- /* A cluster answers with a list even if it is empty. */ -}}
 {{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
 {state: new, linkSecret: required, trustLoopback: "false"}
@@ -26,15 +26,15 @@ trustLoopback: {{ dig "metadata" "annotations" "selvage/trust-loopback" "true" $
 {{- end -}}
 {{- end }}
 
-{{/* required, optional or disabled. The values of an older release, kept by --reuse-values, have no `linkSecret`. */}}
+{{/* required, optional or disabled. */}}
 {{- define "selvage.secretMode" -}}
-{{- $mode := (.Values.linkSecret | default dict).mode | default "auto" -}}
+{{- $mode := .Values.linkSecret.mode -}}
 {{- if eq $mode "auto" }}{{ (include "selvage.installed" . | fromYaml).linkSecret }}{{ else }}{{ $mode }}{{ end -}}
 {{- end }}
 
 {{/* "true" or "false". */}}
 {{- define "selvage.trustLoopback" -}}
-{{- $value := dig "trustLoopback" "auto" (.Values.access | default dict) -}}
+{{- $value := .Values.access.trustLoopback -}}
 {{- $value = dig "trust_loopback" $value (.Values.edge.config.access | default dict) | toString -}}
 {{- if eq $value "auto" }}{{ (include "selvage.installed" . | fromYaml).trustLoopback }}{{ else }}{{ $value }}{{ end -}}
 {{- end }}
@@ -47,6 +47,6 @@ selvage/trust-loopback: {{ include "selvage.trustLoopback" . | quote }}
 {{/* The Secret with the link secret, or nothing if links use none. */}}
 {{- define "selvage.sharedSecret" -}}
 {{- if ne (include "selvage.secretMode" .) "disabled" -}}
-{{- (.Values.linkSecret | default dict).existingSecret | default (printf "%s-link-secret" (include "selvage.fullname" .)) -}}
+{{- .Values.linkSecret.existingSecret | default (printf "%s-link-secret" (include "selvage.fullname" .)) -}}
 {{- end -}}
 {{- end }}

@@ -40,7 +40,7 @@ topologySpreadConstraints: {{- toYaml . | nindent 0 }}
 {{- /* Kubernetes would replace the edges of a lost node only after five minutes. */}}
 {{- range $taint := list "node.kubernetes.io/unreachable" "node.kubernetes.io/not-ready" }}
 {{- if not (has $taint $named) }}
-{{- $tolerations = append $tolerations (dict "key" $taint "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" (dig "lostNodeSeconds" 15 $values | int)) }}
+{{- $tolerations = append $tolerations (dict "key" $taint "operator" "Exists" "effect" "NoExecute" "tolerationSeconds" (int $values.lostNodeSeconds)) }}
 {{- end }}
 {{- end }}
 {{- end }}

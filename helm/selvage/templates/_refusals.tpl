@@ -32,14 +32,14 @@ combination renders nothing.
 {{- end -}}
 {{- $installed := include "selvage.installed" . | fromYaml -}}
 {{- $mode := include "selvage.secretMode" . -}}
-{{- $secret := $v.linkSecret | default dict -}}
+{{- $secret := $v.linkSecret -}}
 {{- if and (eq $installed.state "running") (eq (list $installed.linkSecret $mode | sortAlpha | join " ") "disabled required") -}}
 {{- fail (printf "linkSecret.mode cannot change from %s to %s in one upgrade: old and new pods could not connect. Upgrade with linkSecret.mode=optional first, and wait until all pods are replaced." $installed.linkSecret $mode) -}}
 {{- end -}}
 {{- if and (eq $installed.state "unknown") (ne $mode "disabled") (not $secret.existingSecret) -}}
 {{- fail "linkSecret.mode needs linkSecret.existingSecret if the chart is rendered without a cluster: each rendering would create another secret." -}}
 {{- end -}}
-{{- if and $secret.existingSecret (eq $mode "disabled") (ne ($secret.mode | default "auto") "disabled") -}}
+{{- if and $secret.existingSecret (eq $mode "disabled") (ne $secret.mode "disabled") -}}
 {{- fail "linkSecret.existingSecret needs linkSecret.mode here: required for a new installation, optional for a running release without a secret." -}}
 {{- end -}}
 {{- if and (eq $v.edge.drain.preStop "command") (not (include "selvage.admin" (list . "edge"))) -}}
@@ -98,9 +98,6 @@ combination renders nothing.
 {{- /* Shrinking without removal would leave voters that never answer. The installed number is known only if the chart can look it up. */ -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "selvage.originName" .) -}}
 {{- $fewer := sub (int .spec.replicas) (int $v.origin.replicas) -}}
-{{- if and (lt (int $fewer) 0) (not (dig "metadata" "annotations" "selvage/rollback" "" .)) -}}
-{{- fail (printf "the installed revision is of a chart that removes no members in a rollback, so a rollback of this upgrade would leave voters without pods. Upgrade with origin.replicas=%d, and add origins in a second upgrade." (int .spec.replicas)) -}}
-{{- end -}}
 {{- if lt (len $v.origin.remove.members) (int $fewer) -}}
 {{- fail (printf "there are %d origins, and %d are wanted: name the %d members to remove in origin.remove.members (selvage cluster status)." (int .spec.replicas) (int $v.origin.replicas) (int $fewer)) -}}
 {{- end -}}
@@ -110,7 +107,7 @@ combination renders nothing.
 {{/* Checks workers and their jobs. No message repeats a key or a URL. */}}
 {{- define "selvage.refuseJobs" -}}
 {{- $v := .Values -}}
-{{- $workers := $v.workers | default dict -}}
+{{- $workers := $v.workers -}}
 {{- $mount := "/etc/selvage/secrets/" -}}
 {{- $source := ternary "edge.config" "workers" (empty $workers.enabled) -}}
 {{- $jobs := ternary $v.edge.config $workers (empty $workers.enabled) -}}
@@ -118,7 +115,7 @@ combination renders nothing.
 {{- if and $workers.enabled (index $v.edge.config $kind) -}}
 {{- fail (printf "edge.config.%s with workers.enabled: move the entries to workers.%s." $kind $kind) -}}
 {{- end -}}
-{{- range $where, $table := dict "edge.ingest.config" (dig "ingest" "config" dict $v.edge) "workers.config" $workers.config -}}
+{{- range $where, $table := dict "edge.ingest.config" $v.edge.ingest.config "workers.config" $workers.config -}}
 {{- if index ($table | default dict) $kind -}}
 {{- fail (printf "%s.%s is set by the chart: use the value %s.%s." $where $kind $source $kind) -}}
 {{- end -}}
@@ -156,11 +153,11 @@ combination renders nothing.
 {{- end -}}
 {{- end -}}
 {{- if $workers.enabled -}}
-{{- $image := $workers.image | default dict -}}
+{{- $image := $workers.image -}}
 {{- if and $v.image.digest (not $image.digest) (not $image.tag) -}}
 {{- fail "image.digest with workers.enabled needs workers.image.digest or workers.image.tag: workers have another image." -}}
 {{- end -}}
-{{- range ($workers.srt | default dict).ports -}}
+{{- range $workers.srt.ports -}}
 {{- if has (int .) (list (int $v.edge.ports.rtmp) (int $v.edge.ports.http)) -}}
 {{- fail (printf "workers.srt.ports has %d, which is also in edge.ports: choose another port." (int .)) -}}
 {{- end -}}
@@ -181,14 +178,14 @@ combination renders nothing.
 {{- if $v.edge.proxyProtocol -}}
 {{- fail "With edge.proxyProtocol, edges would refuse the proxy of web.ingress or web.httpRoute, which sends no PROXY header." -}}
 {{- end -}}
-{{- if and (dig "httpRoute" "enabled" false $v.web) (not $v.web.httpRoute.parentRefs) -}}
+{{- if and $v.web.httpRoute.enabled (not $v.web.httpRoute.parentRefs) -}}
 {{- fail "web.httpRoute needs parentRefs." -}}
 {{- end -}}
 {{- end -}}
-{{- if and (dig "service" "from" list $v.admin) (or (not $hasToken) $v.edge.hostNetwork) -}}
+{{- if and $v.admin.service.from (or (not $hasToken) $v.edge.hostNetwork) -}}
 {{- fail "admin.service.from needs admin.enabled and admin.existingSecret, and edges that are not on their node's network." -}}
 {{- end -}}
-{{- $backup := $v.backup | default dict -}}
+{{- $backup := $v.backup -}}
 {{- if and $backup.schedule (not $hasToken) -}}
 {{- fail "backup.schedule needs admin.enabled and admin.existingSecret: a Secret with the admin token." -}}
 {{- end -}}
@@ -211,8 +208,8 @@ combination renders nothing.
 {{- $v := $root.Values -}}
 {{- $pod := (index . 1).spec.template.spec -}}
 {{- $isMade := dict "config" true "tls" $v.edge.tls.certManager.enabled "link" $v.linkTLS.certManager.enabled -}}
-{{- $_ := set $isMade "access" (not ($v.access | default dict).existingSecret) -}}
-{{- $_ = set $isMade "link-secret" (not ($v.linkSecret | default dict).existingSecret) -}}
+{{- $_ := set $isMade "access" (not $v.access.existingSecret) -}}
+{{- $_ = set $isMade "link-secret" (not $v.linkSecret.existingSecret) -}}
 {{- $needed := list -}}
 {{- range $pod.volumes -}}
 {{- if not (index $isMade .name) -}}

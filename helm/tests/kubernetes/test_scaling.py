@@ -122,7 +122,6 @@ def test_voters_without_pods_fail_the_test_and_a_rollback_without_a_majority_is_
     release.install({"origin": {"remove": {"deadlineSeconds": 15}}})
     five = release.upgrade(origin={"replicas": 5})
     release.settle()
-    # What a rollback to a revision of an earlier chart does.
     release.helm("rollback", "media", 1, "--no-hooks")
     release.values.append(release.values[0])
     until("three pods are left", lambda: not release.pods("origin", True) and len(release.pods("origin")) == 3)

@@ -10,8 +10,6 @@ from clients import FFMPEG, Clients
 from lab import run, until
 from release import NAME, ONE_ORIGIN, Release
 
-PREVIOUS_COMMIT = (chart.ROOT / "tools/releases.txt").read_text().split()[-1]
-
 pytestmark = pytest.mark.long
 
 
@@ -22,7 +20,7 @@ def released(cluster: lab.Cluster, tmp_path_factory: pytest.TempPathFactory) -> 
     folder = tmp_path_factory.mktemp("released")
     lab.build("localhost/selvage:released", Path(program), folder)
     cluster.load("localhost/selvage:released")
-    run("git", "-C", chart.ROOT, "archive", "--output", folder / "chart.tar", PREVIOUS_COMMIT, "helm/selvage")
+    run("git", "-C", chart.ROOT, "archive", "--output", folder / "chart.tar", chart.PREVIOUS_COMMIT, "helm/selvage")
     run("tar", "-xf", "chart.tar", cwd=folder)
     return folder / "helm/selvage"
 

@@ -1,10 +1,7 @@
-{{/*
-How encoders reach the release: by the Services of the pool "ingest", or else by those of "edge". The values of an older
-release, kept by --reuse-values, have no `edge.encoders`.
-*/}}
+{{/* How encoders reach the release: by the Services of the pool "ingest", or else by those of "edge". */}}
 
 {{- define "selvage.encodersPool" -}}
-{{ dig "ingest" "enabled" false .Values.edge | ternary "ingest" "edge" }}
+{{ .Values.edge.ingest.enabled | ternary "ingest" "edge" }}
 {{- end }}
 
 {{/*
@@ -31,7 +28,7 @@ The public side of a pool as JSON: `host` and `udpHost`, which are empty if they
 {{- $udp = $service.udp.nodePort -}}
 {{- end -}}
 {{- end -}}
-{{- $names := ternary ($pool.encoders | default dict) dict (eq (index . 1) (include "selvage.encodersPool" $root)) -}}
+{{- $names := ternary $pool.encoders dict (eq (index . 1) (include "selvage.encodersPool" $root)) -}}
 {{- $found := dict "host" ($names.host | default "") "udpHost" ($names.udpHost | default $names.host | default "") "rtmp" $rtmp -}}
 {{- $_ := set $found "rtmps" (ternary $rtmps 0 $pool.tls.enabled) -}}
 {{- $_ = set $found "udp" (include "selvage.hasUdp" $pool | empty | ternary 0 $udp) -}}
@@ -68,16 +65,14 @@ for encoders does not replace them. Takes (list $ "ingest").
 {{- end -}}
 rtmp{{ $server }}
 {{- if and $srt (include "selvage.hasSrt" $pool) }},srt://{{ $srt }}{{ end -}}
-{{- if not (has "false" (list (toString (dig "webrtc" "enabled" nil $pool)) (toString $http.streams))) }},http{{ $server }}{{ end -}}
+{{- if not (has "false" (list (toString $pool.webrtc.enabled) (toString $http.streams))) }},http{{ $server }}{{ end -}}
 {{- end -}}
 {{- end }}
 
 {{/* The variable with those URLs, as YAML. Takes (list $ "ingest"). */}}
 {{- define "selvage.publishEnv" -}}
-{{- if not (include "selvage.isEarlierImage" .) -}}
 {{- with include "selvage.publishUrls" . -}}
 - {name: SELVAGE_PUBLISH__URLS, value: {{ quote . }}}
-{{- end -}}
 {{- end -}}
 {{- end }}
 

@@ -1,12 +1,11 @@
 {{/*
 Pools of edges: "edge" serves viewers, and publishers unless there is a pool "ingest". The pool "worker" runs
 pushes, pulls and transcodes, and has no clients. Each pool has its own ConfigMap, so a setting for viewers replaces only "edge".
-The values of an older release, kept by --reuse-values, have no `edge.ingest`, `edge.scaleJob`, `events` and `workers`.
 */}}
 
 {{/* The names of the pools, separated by spaces. */}}
 {{- define "selvage.pools" -}}
-edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Values.workers | default dict).enabled }} worker{{ end }}
+edge{{ if .Values.edge.ingest.enabled }} ingest{{ end }}{{ if .Values.workers.enabled }} worker{{ end }}
 {{- end }}
 
 {{/* The values of a pool as JSON, in the form of `edge`. Takes (list $ "ingest"). */}}
@@ -17,35 +16,35 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{- $_ := set $pool "isExtraPool" true -}}
 {{- $_ = set $pool "config" (mergeOverwrite (include "selvage.withoutViewers" (list $pool.config (index . 1)) | fromJson) (deepCopy ($own.config | default dict))) -}}
 {{- /* edge.webrtc.addresses lead to the viewers' edges. */ -}}
-{{- $_ = set $pool "webrtc" (set ($pool.webrtc | default dict) "addresses" (dig "webrtc" "addresses" list $own)) -}}
+{{- $_ = set $pool "webrtc" (set $pool.webrtc "addresses" (dig "webrtc" "addresses" list $own)) -}}
 {{- range $key := list "affinity" "envFrom" "extraVolumes" "extraVolumeMounts" -}}
 {{- with index $own $key }}{{ $_ = set $pool $key . }}{{ end -}}
 {{- end -}}
 {{- end -}}
 {{- if eq (index . 1) "ingest" -}}
 {{- $own := $pool.ingest -}}
-{{- $_ := set $pool "replicas" ($own.replicas | default 2) -}}
+{{- $_ := set $pool "replicas" $own.replicas -}}
 {{- $_ = set $pool.autoscaling "enabled" false -}}
 {{- $_ = set $pool "maxUnavailable" 1 -}}
 {{- range $key := list "resources" "nodeSelector" "tolerations" "podAnnotations" -}}
 {{- with index $own $key }}{{ $_ = set $pool $key . }}{{ end -}}
 {{- end -}}
-{{- $service := $own.service | default dict -}}
+{{- $service := $own.service -}}
 {{- with $service.type -}}
 {{- $_ = set $pool.service "type" . -}}
 {{- $_ = set $pool.service.udp "type" . -}}
 {{- end -}}
 {{- with $service.loadBalancerSourceRanges }}{{ $_ = set $pool.service "loadBalancerSourceRanges" . }}{{ end -}}
 {{- range list $pool.service.tcp $pool.service.udp -}}
-{{- $_ = set . "nodePort" ($service.nodePort | default 0) -}}
+{{- $_ = set . "nodePort" $service.nodePort -}}
 {{- $_ = set . "annotations" (mergeOverwrite (.annotations | default dict) ($service.annotations | default dict)) -}}
 {{- end -}}
 {{- else if eq (index . 1) "worker" -}}
 {{- $own := (index . 0).Values.workers -}}
-{{- $_ := set $pool "replicas" ($own.replicas | default 2) -}}
+{{- $_ := set $pool "replicas" $own.replicas -}}
 {{- $_ = set $pool.autoscaling "enabled" false -}}
 {{- $_ = set $pool "maxUnavailable" 1 -}}
-{{- $_ = set $pool "antiAffinity" ($own.antiAffinity | default "preferred") -}}
+{{- $_ = set $pool "antiAffinity" $own.antiAffinity -}}
 {{- range $key := list "resources" "nodeSelector" "tolerations" "priorityClassName" "podAnnotations" -}}
 {{- with index $own $key }}{{ $_ = set $pool $key . }}{{ end -}}
 {{- end -}}
@@ -55,7 +54,7 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{- /* Workers have no viewers, and no load balancer has to notice their end. */ -}}
 {{- $_ = set $pool "drain" (dict "seconds" 15 "preStop" "none" "preStopSeconds" 0) -}}
 {{- $_ = set $pool "secrets" $own.secrets -}}
-{{- $_ = set $pool "srtPorts" ($own.srt | default dict).ports -}}
+{{- $_ = set $pool "srtPorts" $own.srt.ports -}}
 {{- end -}}
 {{- toJson $pool -}}
 {{- end }}
@@ -94,7 +93,7 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{- $_ := set $config "http" (dict "public_url" .) -}}
 {{- $_ = set $config "listen" (dict "trusted_proxies" $root.Values.web.trustedProxies) -}}
 {{- end -}}
-{{- if ne (toString (dig "webrtc" "enabled" nil $root.Values.edge)) "false" -}}
+{{- if ne (toString $root.Values.edge.webrtc.enabled) "false" -}}
 {{- $webrtc := dict -}}
 {{- with include "selvage.announced" . | fromJsonArray }}{{ $_ := set $webrtc "addresses" . }}{{ end -}}
 {{- /* A viewer at the encoders' address must not start a conversion that edge.config forbids. */ -}}
@@ -115,9 +114,10 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{/* The configuration of a pool as TOML. Takes (list $ "worker"). */}}
 {{- define "selvage.poolConfig" -}}
 {{- $root := index . 0 -}}
-{{- $workers := $root.Values.workers | default dict -}}
+{{- $workers := $root.Values.workers -}}
 {{- $config := mergeOverwrite (include "selvage.poolDefaults" . | fromJson) (include "selvage.pool" . | fromJson).config (include "selvage.asPool" (append . "selvage.edgeConfig") | fromYaml) -}}
-{{- with include "selvage.publisherSeconds" . | int -}}
+{{- /* Every pool can have encoders or pushes: the viewers' edges accept encoders beside an ingest pool, too. */ -}}
+{{- with int $root.Values.edge.drain.publisherSeconds -}}
 {{- $_ := mergeOverwrite $config (dict "publish" (dict "drain_grace" (printf "%ds" .))) -}}
 {{- end -}}
 {{- if $workers.enabled -}}
@@ -139,26 +139,11 @@ edge{{ if dig "ingest" "enabled" false .Values.edge }} ingest{{ end }}{{ if (.Va
 {{- $root := index . 0 -}}
 {{- $image := $root.Values.image -}}
 {{- if eq (index . 1) "worker" -}}
-{{- $own := $root.Values.workers.image | default dict -}}
+{{- $own := $root.Values.workers.image -}}
 {{- $tag := $own.tag | default (printf "%s-ffmpeg" ($image.tag | default $root.Chart.AppVersion)) -}}
 {{- $image = dict "repository" ($own.repository | default $image.repository) "tag" $tag "digest" $own.digest -}}
 {{- end -}}
 {{- include "selvage.image" (dict "Values" (dict "image" $image) "Chart" $root.Chart) -}}
-{{- end }}
-
-{{/* Whether the image of a pool refuses the keys that came after release 0.4.0: "true" or nothing. Takes (list $ "worker"). */}}
-{{- define "selvage.isEarlierImage" -}}
-{{- $values := (index . 0).Values -}}
-{{- $own := and (eq (index . 1) "worker") ($values.workers.image | default dict).tag -}}
-{{- if regexMatch "^v?0\\.[1-4]\\.[0-9]" (toString ($own | default $values.image.tag)) }}true{{ end -}}
-{{- end }}
-
-{{/*
-How long a terminating pod keeps its encoders and pushes. Every pool can have some: the viewers' edges accept encoders
-beside an ingest pool, too. The values of an older release, kept by --reuse-values, lack the value. Takes (list $ "worker").
-*/}}
-{{- define "selvage.publisherSeconds" -}}
-{{- if include "selvage.isEarlierImage" . }}0{{ else }}{{ dig "publisherSeconds" 43200 (index . 0).Values.edge.drain | int }}{{ end -}}
 {{- end }}
 
 {{/* Whether the pods of a Deployment share no node: "true" or nothing. */}}
@@ -177,7 +162,7 @@ So edges with nodes of their own keep a field that they have: their successors w
 {{- define "selvage.scalesByJob" -}}
 {{- $live := lookup "apps/v1" "Deployment" .Release.Namespace (printf "%s-edge" (include "selvage.fullname" .)) -}}
 {{- $keepsField := and (include "selvage.hasOwnNodes" $live) (ne (dig "metadata" "annotations" "selvage/replicas" "" $live) "job") -}}
-{{- if and (dig "scaleJob" true .Values.edge) (not $keepsField) (ne (include "selvage.installed" . | fromYaml).state "unknown") -}}
+{{- if and .Values.edge.scaleJob (not $keepsField) (ne (include "selvage.installed" . | fromYaml).state "unknown") -}}
 true
 {{- end -}}
 {{- end }}

@@ -4,7 +4,7 @@
 {{- $name := printf "%s-%s" (include "selvage.fullname" .) $pool -}}
 {{- $sleep := and (eq $edge.drain.preStop "sleep") (semverCompare ">=1.30.0-0" .Capabilities.KubeVersion.Version) -}}
 {{- $command := eq $edge.drain.preStop "command" -}}
-{{- $publishers := include "selvage.publisherSeconds" (list . $pool) | int -}}
+{{- $publishers := int .Values.edge.drain.publisherSeconds -}}
 {{- $drain := max $edge.drain.seconds $publishers -}}
 {{- /* The preStop hook, and a reserve. */ -}}
 {{- $margin := add (ternary $edge.drain.preStopSeconds 0 (ne $edge.drain.preStop "none")) 15 -}}
@@ -136,7 +136,7 @@ spec:
       {{- with include "selvage.accessSecret" . }}
       - name: access
         {{- /* With an item, the kubelet waits until the Secret has the key. */}}
-        secret: {secretName: {{ . }}, defaultMode: 0440{{ if not ($.Values.access | default dict).existingSecret }}, items: [{key: key, path: key}]{{ end }}}
+        secret: {secretName: {{ . }}, defaultMode: 0440{{ if not $.Values.access.existingSecret }}, items: [{key: key, path: key}]{{ end }}}
       {{- end }}
 {{- end }}
 {{- end }}

@@ -29,7 +29,7 @@ spec:
   {{- with $scaling.viewers }}
   - type: Pods
     pods:
-      metric: {name: {{ $scaling.viewersMetric | default "selvage_viewers" }}}
+      metric: {name: {{ $scaling.viewersMetric }}}
       target: {type: AverageValue, averageValue: {{ int64 . | quote }}}
   {{- end }}
   {{- with $scaling.connections }}

@@ -38,7 +38,7 @@ spec:
     - {protocol: UDP, port: {{ .Values.edge.ports.rtmp }}}
     {{- end }}
   {{- end }}
-  {{- with and (eq $pool "edge") (dig "service" "from" list .Values.admin) }}
+  {{- with and (eq $pool "edge") .Values.admin.service.from }}
   - from: {{- toYaml . | nindent 4 }}
     ports:
     - {protocol: TCP, port: admin}
@@ -51,8 +51,7 @@ spec:
   {{- if .Values.networkPolicy.restrictEgress }}
   egress: {{- include "selvage.egress" . | nindent 2 }}
   {{- if eq $pool "worker" }}
-  {{- $usual := list (dict "ports" (list (dict "protocol" "TCP" "port" 1935) (dict "protocol" "TCP" "port" 443))) }}
-  {{- with dig "egress" $usual .Values.workers }}
+  {{- with .Values.workers.egress }}
   {{- toYaml . | nindent 2 }}
   {{- end }}
   {{- end }}

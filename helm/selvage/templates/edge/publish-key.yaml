@@ -1,5 +1,5 @@
 {{- $name := include "selvage.publishKey" . -}}
-{{- $isOwn := and $name (not (.Values.access | default dict).existingSecret) -}}
+{{- $isOwn := and $name (not .Values.access.existingSecret) -}}
 {{- if and $isOwn (eq (include "selvage.installed" . | fromYaml).state "unknown") -}}
 {{- $job := include "selvage.kubernetesJob" (list . $name (list "fill-secret" $name)) -}}
 # Without a cluster the chart cannot see the key, and each rendering would draw another one. So a Job fills this Secret once.

@@ -53,7 +53,7 @@ volumes: {{- . }}
 {{/* Labels and annotations of the pod of a Job or a test. Takes (list $ "scale"), and optionally further annotations. */}}
 {{- define "selvage.toolMetadata" -}}
 {{- $root := index . 0 -}}
-{{- $tools := $root.Values.tools | default dict -}}
+{{- $tools := $root.Values.tools -}}
 labels: {{- include "selvage.selector" (list $root "tool") | nindent 2 }}
   selvage/tool: {{ index . 1 }}
   {{- with merge (deepCopy ($tools.podLabels | default dict)) $root.Values.commonLabels }}
@@ -77,7 +77,7 @@ egress:
 {{- end }}
 
 {{- define "selvage.bucketEgress" -}}
-{{- dig "egress" (list (dict "ports" (list (dict "protocol" "TCP" "port" 443)))) (.Values.backup | default dict) | default list | toYaml | trimPrefix "[]" -}}
+{{- .Values.backup.egress | default list | toYaml | trimPrefix "[]" -}}
 {{- end }}
 
 {{/* The container of a backup or a restore. It ends with its list of mounts. Takes (list $ args). */}}
@@ -92,7 +92,7 @@ egress:
   envFrom: {{ toJson . }}
   {{- end }}
   terminationMessagePolicy: FallbackToLogsOnError
-  resources: {{ $backup.resources | default (dict "requests" (dict "cpu" "100m" "memory" "128Mi") "limits" (dict "memory" "1Gi")) | toJson }}
+  resources: {{ toJson $backup.resources }}
   securityContext: {{- toYaml $root.Values.containerSecurityContext | nindent 4 }}
   volumeMounts:
   {{- if $backup.existingClaim }}

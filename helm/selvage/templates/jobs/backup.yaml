@@ -1,4 +1,4 @@
-{{- $backup := .Values.backup | default dict -}}
+{{- $backup := .Values.backup -}}
 {{- if $backup.schedule -}}
 {{- $name := include "selvage.fullname" . -}}
 {{- $flags := list "--admin" (printf "%s-origin-admin.%s.svc.%s:%v" $name .Release.Namespace .Values.clusterDomain .Values.admin.port) "--token-file" "/etc/selvage/admin/token" -}}
@@ -22,7 +22,7 @@ metadata:
   labels: {{- include "selvage.labels" (list . "tool") | nindent 4 }}
 spec:
   schedule: {{ quote $backup.schedule }}
-  timeZone: {{ $backup.timeZone | default "Etc/UTC" | quote }}
+  timeZone: {{ quote $backup.timeZone }}
   concurrencyPolicy: Forbid
   successfulJobsHistoryLimit: 1
   jobTemplate:

@@ -5,7 +5,7 @@ Without a cluster, every workload is checked. Argo CD runs these hooks before ea
 */ -}}
 {{- $state := (include "selvage.installed" . | fromYaml).state -}}
 {{- $isUnknown := eq $state "unknown" -}}
-{{- if and (dig "checkConfig" true (.Values.tools | default dict)) (ne $state "new") -}}
+{{- if and .Values.tools.checkConfig (ne $state "new") -}}
 {{- $configs := dict -}}
 {{- $workloads := list -}}
 {{- range $file := list "edge/configmap" "edge/deployment" "origin/configmap" "origin/statefulset" -}}
@@ -39,7 +39,7 @@ Without a cluster, every workload is checked. Argo CD runs these hooks before ea
 {{- $volumes = append $volumes . -}}
 {{- end -}}
 {{- /* Without a cluster, a Job creates the publish key only after the check. */ -}}
-{{- if and $isUnknown (eq .name "access") (not ($.Values.access | default dict).existingSecret) -}}
+{{- if and $isUnknown (eq .name "access") (not $.Values.access.existingSecret) -}}
 {{- $_ := set .secret "optional" true -}}
 {{- $config = regexReplaceAll "(?m)^access\\.allow .*$" $config "" -}}
 {{- end -}}

@@ -27,9 +27,8 @@ spec:
     - {protocol: TCP, port: {{ .Values.edge.ports.rtmp }}}
   {{- end }}
 {{- if $isRestricted }}
-{{- $api := list (dict "ports" (list (dict "protocol" "TCP" "port" 443) (dict "protocol" "TCP" "port" 6443))) }}
-{{- $others := dict "kubernetes" (dig "apiServerEgress" $api .Values.networkPolicy | default list | toYaml | trimPrefix "[]") }}
-{{- if (.Values.backup | default dict).schedule }}{{ $_ := set $others "backup" (include "selvage.bucketEgress" .) }}{{ end }}
+{{- $others := dict "kubernetes" (.Values.networkPolicy.apiServerEgress | default list | toYaml | trimPrefix "[]") }}
+{{- if .Values.backup.schedule }}{{ $_ := set $others "backup" (include "selvage.bucketEgress" .) }}{{ end }}
 {{- range $tool, $rules := $others }}
 ---
 apiVersion: networking.k8s.io/v1

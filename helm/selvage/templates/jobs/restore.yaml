@@ -1,4 +1,4 @@
-{{- $backup := .Values.backup | default dict -}}
+{{- $backup := .Values.backup -}}
 {{- if and $backup.restoreFrom .Release.IsInstall -}}
 {{- $name := include "selvage.fullname" . -}}
 {{- $claim := printf "data-%s-0" (include "selvage.originName" .) -}}

@@ -1,5 +1,5 @@
 {{- $name := include "selvage.sharedSecret" . -}}
-{{- if and $name (not (.Values.linkSecret | default dict).existingSecret) (not (lookup "v1" "Secret" .Release.Namespace $name)) -}}
+{{- if and $name (not .Values.linkSecret.existingSecret) (not (lookup "v1" "Secret" .Release.Namespace $name)) -}}
 # The secret of links. It is a hook so that Helm creates it once and leaves it alone: a rollback would set an
 # object of the release back, or delete it. The weight puts it before the Jobs that use it.
 apiVersion: v1

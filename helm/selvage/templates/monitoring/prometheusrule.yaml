@@ -9,7 +9,7 @@ metadata:
     {{- toYaml . | nindent 4 }}
     {{- end }}
 {{- $words := dict "NAMESPACE" .Release.Namespace "FULLNAME" (include "selvage.fullname" .) "MAJORITY" (add1 (div .Values.origin.replicas 2) | toString) "ORIGIN_MEMORY" (include "selvage.limitBytes" (list .Values.origin.resources "memory")) "EDGE_MEMORY" (include "selvage.limitBytes" (list .Values.edge.resources "memory")) }}
-{{- $_ := set $words "INGEST_MEMORY" (include "selvage.limitBytes" (list (dig "ingest" "resources" dict .Values.edge | default .Values.edge.resources) "memory")) }}
+{{- $_ := set $words "INGEST_MEMORY" (include "selvage.limitBytes" (list (.Values.edge.ingest.resources | default .Values.edge.resources) "memory")) }}
 {{- $rules := .Files.Get "monitoring/rules.yaml" -}}
 {{- range $word, $meaning := $words }}
 {{- $rules = replace $word $meaning $rules }}

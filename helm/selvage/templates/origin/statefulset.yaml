@@ -8,7 +8,6 @@ metadata:
   labels: {{- include "selvage.labels" (list . "origin") | nindent 4 }}
   annotations: {{- include "selvage.recorded" . | nindent 4 }}
     {{- include "selvage.settings" (list . $config (include "selvage.image" .) $origin) | nindent 4 }}
-    selvage/rollback: retires-members
 spec:
   replicas: {{ $origin.replicas }}
   serviceName: {{ include "selvage.originName" . }}

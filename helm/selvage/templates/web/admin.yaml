@@ -1,4 +1,4 @@
-{{- if and (include "selvage.admin" (list . "edge")) (dig "service" "enabled" true .Values.admin) -}}
+{{- if and (include "selvage.admin" (list . "edge")) .Values.admin.service.enabled -}}
 # The console. Unless admin.service.from is set, the port is on the pods' loopback, which only `kubectl port-forward` reaches.
 # The second port lets the same command also forward the port for viewers.
 apiVersion: v1

@@ -1,4 +1,4 @@
-{{- $web := .Values.web | default dict -}}
+{{- $web := .Values.web -}}
 {{- $name := include "selvage.fullname" . -}}
 {{- $port := first .Values.edge.service.tcp.rtmpPorts -}}
 {{- with $web.ingress -}}
