@@ -52,9 +52,6 @@ pub(crate) struct Entrance {
     /// Use keys of 2048 bits, which members of other vendors refuse.
     #[arg(long)]
     strong: bool,
-    /// Accept any certificate.
-    #[arg(long, hide = true)]
-    insecure: bool,
 }
 
 /// A member of a group.
@@ -84,7 +81,7 @@ impl Entrance {
                 return Err(Failure::Usage(why.to_owned()));
             }
         }
-        let (nc, server, id) = peer::connect(&self.urls, options, self.insecure, keys).await?;
+        let (nc, server, id) = peer::connect(&self.urls, options, keys).await?;
         let (group, events) = NetGroup::join(&nc, spec).await?;
         Ok(Joined {
             nc,

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use client::{
     Error, NetConnection, NetEvent, NetEvents, NetStream, NetStreamEvents, Options, PeerId,
-    PeerKeys, PlayRequest, PublishMode, StreamEvent, Target, Trust, UrlError,
+    PeerKeys, PlayRequest, PublishMode, StreamEvent, Target, UrlError,
 };
 use node::telemetry::{Kind, Phase};
 use rtmp::{Message, MessageKind, StreamId};
@@ -48,9 +48,6 @@ pub(crate) struct Flags {
     /// Time limit for reaching the server, and each client, in seconds.
     #[arg(long, value_name = "S", default_value = "10", value_parser = seconds)]
     patience: Duration,
-    /// Accept any certificate.
-    #[arg(long, hide = true)]
-    insecure: bool,
 }
 
 const HELP: &str = "\
@@ -79,8 +76,7 @@ async fn chat(flags: &Flags) -> Result<(), Failure> {
     let options = Options::player()
         .with_patience(flags.patience)
         .with_peers(flags.max_peers);
-    let (nc, mut events, id) =
-        connect(&flags.urls, options, flags.insecure, PeerKeys::Strong).await?;
+    let (nc, mut events, id) = connect(&flags.urls, options, PeerKeys::Strong).await?;
     say(&format!("id {id}"));
     let (own, statuses) = NetStream::open_direct(&nc, |_| true).await?;
     own.publish(STREAM, PublishMode::Live).await?;
@@ -134,7 +130,6 @@ pub(crate) fn is_without_server(url: &str) -> bool {
 pub(crate) async fn connect(
     urls: &[String],
     options: Options,
-    insecure: bool,
     keys: PeerKeys,
 ) -> Result<(NetConnection, NetEvents, PeerId), Failure> {
     let targets = urls.iter().map(|url| edge(url));
@@ -143,10 +138,7 @@ pub(crate) async fn connect(
     let Some(target) = targets.next() else {
         return Err(Failure::NoConnection("no address".to_owned()));
     };
-    let mut options = tracer::traced(options.with_others(targets));
-    if insecure {
-        options.trust = Trust::Anything;
-    }
+    let options = tracer::traced(options.with_others(targets));
     open(&target, &options, keys).await
 }
 

@@ -34,7 +34,6 @@ pub mod frames;
 pub(crate) mod outcome;
 mod output;
 mod phase;
-mod targets;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -310,7 +309,7 @@ fn log_filter(
     rust_log: Option<String>,
     ignored: &mut Vec<String>,
 ) -> Result<EnvFilter, Error> {
-    let parse = |filter: &str| EnvFilter::builder().parse(targets::with_aliases(filter));
+    let parse = |filter: &str| EnvFilter::builder().parse(filter);
     if let Some(filter) = rust_log {
         match parse(&filter) {
             Ok(filter) => return Ok(filter),

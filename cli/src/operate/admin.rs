@@ -176,20 +176,10 @@ impl Admin {
             return Ok(answer);
         }
         let admin = self.address()?;
-        let has = async |path, token| {
-            let answer = within(
-                NODE_TIMEOUT,
-                admin,
-                &HttpRequest::new(Method::GET, path),
-                token,
-            )
-            .await;
-            answer.is_ok_and(|(status, _)| status == StatusCode::OK)
-        };
+        let probe = HttpRequest::new(Method::GET, "/livez");
+        let probed = within(NODE_TIMEOUT, admin, &probe, None).await;
         Err(Failure::Unhealthy(
-            if has("/drain", self.accepted.get()).await {
-                format!("{admin} runs a release without the admin API")
-            } else if has("/livez", None).await {
+            if probed.is_ok_and(|(status, _)| status == StatusCode::OK) {
                 format!("{admin} is a node's health port, not its admin port; {ADMIN_HINT}")
             } else {
                 format!("{admin} is not a node's admin port; {ADMIN_HINT}")

@@ -39,9 +39,6 @@ fn section(command: &Command, level: &str, admin: &[Row]) -> String {
     let mut text = format!("{level} {}\n\n", path(command));
     let about = command.get_long_about().or(command.get_about());
     text += &format!("{}\n\n", sentence(&about.cloned().unwrap_or_default()));
-    if command.get_visible_aliases().next().is_some() {
-        text += &format!("Aliases: {}.\n\n", codes(command.get_visible_aliases()));
-    }
     if command.has_subcommands() {
         let below = shown(command);
         let sections = below.iter().map(|it| section(it, "###", admin));
@@ -115,10 +112,7 @@ fn row(command: &Command, argument: &Arg) -> Row {
         meaning += &format!(" Values: {}.", codes(values.iter().map(|it| it.get_name())));
     }
     let short = argument.get_long().and(argument.get_short());
-    let aliases = argument.get_visible_aliases().unwrap_or_default();
-    let names = (short.map(|it| format!("-{it}")).into_iter())
-        .chain([argument.to_string()])
-        .chain(aliases.iter().map(|it| format!("--{it}")));
+    let names = (short.map(|it| format!("-{it}")).into_iter()).chain([argument.to_string()]);
     let variable = argument.get_env().map(|it| it.to_string_lossy());
     [codes(names), default, codes(variable), meaning]
 }

@@ -31,7 +31,6 @@ struct Table {
 #[derive(PartialEq)]
 struct Setting {
     key: String,
-    aliases: Vec<String>,
     kind: String,
     default: String,
     meaning: String,
@@ -63,7 +62,7 @@ pub(super) fn page() -> String {
                     in_serve.push([codes([&setting.key]), default.clone(), other]);
                     default += "; [differs in `serve`](#one-server)";
                 }
-                let keys = codes([&setting.key].into_iter().chain(&setting.aliases));
+                let keys = codes([&setting.key]);
                 [keys, setting.kind.clone(), default, setting.meaning.clone()]
             });
             roles += &table(["key", "type", "default", "meaning"], rows);
@@ -96,7 +95,7 @@ where
 
     // The reader of the source knows only a part of serde, so serde confirms that no key is missing.
     let settings = walk.tables.iter().flat_map(|it| &it.settings);
-    let listed = settings.flat_map(|it| it.aliases.iter().chain([&it.key]));
+    let listed = settings.map(|setting| &setting.key);
     let listed: BTreeSet<_> = listed.collect();
     for (path, _) in node::config::settings::<T>() {
         assert!(listed.contains(&key_of(&path)), "{path} is not listed");
@@ -134,10 +133,8 @@ impl<'a> Walk<'a> {
                 Some(inner) => self.entry(inner, &format!("{own}.0")),
                 None => {}
             }
-            let aliases = field.aliases.iter().map(|it| key_of(&below(it)));
             self.tables[index].settings.push(Setting {
                 key: key_of(&own),
-                aliases: aliases.collect(),
                 default: match required(path).get(&field.name) {
                     Some(_) => "required".to_owned(),
                     None => shown(default),
@@ -219,7 +216,7 @@ fn values(definition: &Definition, comment: &str) -> String {
         return String::new();
     }
     let lines = values.iter().map(|it| {
-        let names = codes([&it.name].into_iter().chain(&it.aliases));
+        let names = codes([&it.name]);
         format!("<br>{names}: {}", described(&it.name, &it.comment))
     });
     lines.collect()

@@ -26,7 +26,6 @@ pub(super) struct Definition {
 pub(super) struct Member {
     /// The name in a configuration file.
     pub(super) name: String,
-    pub(super) aliases: Vec<String>,
     pub(super) comment: String,
     /// The module of `#[serde(with = "…")]`, without its path.
     pub(super) with: Option<String>,
@@ -89,7 +88,6 @@ fn definition(file: &Path, item: &Item) -> Option<Definition> {
         Some(Member {
             name: take("rename").unwrap_or_else(|| renamed(&name.to_string(), case)),
             with: take("with").and_then(|it| it.rsplit("::").next().map(str::to_owned)),
-            aliases: options.remove("alias").unwrap_or_default(),
             comment: comment(attributes),
             types: ty.map(types).unwrap_or_default(),
         })

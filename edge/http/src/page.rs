@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use access::{Policy, Verb};
 use axum::Router;
 use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
@@ -13,8 +12,6 @@ use super::{Console, Senders, Web, client, watch};
 
 /// The console.
 const CONSOLE: &str = include_str!("../../web/console.html");
-
-const CHAT: &str = include_str!("../../web/chat.html");
 
 /// Pages with an address of their own.
 const OTHERS: &[(&str, &str)] = &[
@@ -33,7 +30,6 @@ const STYLES: &[(&str, &str, &str)] =
     files!("text/css": "console.css" "objects.css" "watch/chat.css" "watch/page.css");
 
 const SCRIPTS: &[(&str, &str, &str)] = files!("text/javascript":
-    "chat.js"
     "console.js"
     "names.js"
     "objects.js"
@@ -98,11 +94,6 @@ pub(super) fn routes(web: &Web) -> Router<Senders> {
         let text = Arc::<str>::from(text);
         router = router.route(path, get(move || std::future::ready(html(&text, path))));
     }
-    let gate = web.gate.clone();
-    router = router.route(
-        "/selvage/chat",
-        get(move || std::future::ready(chat(&gate.policy()))),
-    );
     for &(path, kind, content) in STYLES.iter().chain(SCRIPTS).chain(client::MODULES) {
         let headers = [(header::CONTENT_TYPE, kind), CACHED, FOR_ALL];
         let answer = (headers, content);
@@ -124,23 +115,6 @@ pub(super) fn routes(web: &Web) -> Router<Senders> {
         router = router.route(&path, get(move || std::future::ready(answer())));
     }
     router
-}
-
-/// The chat. Where writing needs a key by default, the page asks for one instead of offering lines that are refused.
-fn chat(policy: &Policy) -> Response {
-    let needs_key = match (
-        policy.local_only.contains(&Verb::Write),
-        policy.distrusts_loopback,
-    ) {
-        (false, _) => "nobody",
-        (true, false) => "remote",
-        (true, true) => "all",
-    };
-    let text = CHAT.replace(
-        r#"data-needs-key="nobody""#,
-        &format!(r#"data-needs-key="{needs_key}""#),
-    );
-    html(&text, "/selvage/chat")
 }
 
 /// Pages of other hosts may load the modules.

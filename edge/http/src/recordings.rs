@@ -23,7 +23,6 @@ use axum::routing::get;
 use bytes::Bytes;
 use futures_util::stream;
 use model::{StreamKey, VhostName};
-use node_admin::plain_status;
 use recording::Format;
 use recording::sessions::Tickets;
 use tracing::info;
@@ -238,7 +237,9 @@ impl Recordings {
                 info!(peer = %sender.peer, stream = %grant.stream(), "recording deleted over HTTP");
                 StatusCode::NO_CONTENT.into_response()
             }
-            Some((status, Err(why))) => refuse(plain_status(status), &why),
+            Some((404, Err(why))) => refuse(StatusCode::NOT_FOUND, &why),
+            Some((500.., Err(why))) => refuse(StatusCode::GATEWAY_TIMEOUT, &why),
+            Some((_, Err(why))) => refuse(StatusCode::BAD_REQUEST, &why),
             None => refuse(StatusCode::GATEWAY_TIMEOUT, "this edge ends"),
         };
         if let Some(fault) = response.extensions().get::<Fault>() {

@@ -78,13 +78,6 @@ struct Pass {
     renew_seconds: u64,
 }
 
-/// The response of `/selvage/air`, which release 0.4.0 has.
-#[derive(Serialize)]
-struct Fallback {
-    has_fallback: bool,
-    on_fallback: bool,
-}
-
 pub(super) fn routes(web: &Web) -> Router<Senders> {
     let route = |is_beacon: bool| {
         let web = web.clone();
@@ -93,18 +86,7 @@ pub(super) fn routes(web: &Web) -> Router<Senders> {
         }
     };
     let status = get(route(false)).post(route(true)).options(preflight);
-    let web = web.clone();
-    let air = async move |sender: Sender, Path(path): Path<String>| {
-        let grant = Box::pin(admit(&web, &sender, &path)).await;
-        let response = grant.map(|grant| {
-            let shown = json(&fallback(&web, grant.stream()), "no-cache");
-            share_with(shown, &grant, &sender)
-        });
-        response.unwrap_or_else(|refusal| *refusal)
-    };
-    Router::new()
-        .route("/selvage/status/{*path}", status)
-        .route("/selvage/air/{*path}", get(air).options(preflight))
+    Router::new().route("/selvage/status/{*path}", status)
 }
 
 pub(super) async fn serve(web: &Web, sender: &Sender, path: &str, is_beacon: bool) -> Response {
@@ -164,10 +146,9 @@ async fn describe(
     if is_beacon && (is_cached || pass.is_some()) {
         count(web, grant, sender.query())?;
     }
-    let (air, fallback) = (
-        web.airs.of(grant).await.map_err(short)?,
-        fallback(web, stream),
-    );
+    let air = web.airs.of(grant).await.map_err(short)?;
+    let (catalog, path) = (web.segments.jobs().catalog(), stream.path());
+    let has_fallback = catalog.fallback_of(&path).is_some();
     let is_packing = is_cdn && matches!(air, Air::On(_)) && !has_playlist(web, grant)?;
     let state = match air {
         Air::Unknown => return Err(absent(Fault::CUT_OFF).into()),
@@ -175,26 +156,21 @@ async fn describe(
         Air::Off => State::Off,
         Air::Interrupted => State::Interrupted,
         Air::On(_) if is_packing => State::Starting,
-        Air::On(_) if fallback.on_fallback => State::Fallback,
+        Air::On(_) if catalog.on_fallback.contains(&path) => State::Fallback,
         Air::On(_) => State::Live,
     };
     let card = web.channels.card_of(grant)?;
     let is_shown = matches!(state, State::Live | State::Fallback);
-    let may_change = is_cdn || fallback.has_fallback || grant.sharing() != Sharing::Public;
+    let may_change = is_cdn || has_fallback || grant.sharing() != Sharing::Public;
     let chance = web.crowds.chance(stream);
     let status = Status {
         state,
         publish: air.publish().map(|it| it.0),
-        has_fallback: fallback.has_fallback,
+        has_fallback,
         low_latency: card.as_ref().is_some_and(|it| it.settings.low_latency),
         channel: card.map(Texts::from),
         has_quota: grant.has_quota(),
-        converted_audio: web
-            .segments
-            .jobs()
-            .catalog()
-            .converted
-            .contains(&stream.path()),
+        converted_audio: catalog.converted.contains(&path),
         poll_seconds: match (is_shown, may_change) {
             (false, _) => POLL_WAITING,
             (true, true) => POLL_OFTEN,
@@ -225,14 +201,6 @@ fn count(web: &Web, grant: &Grant<Play>, query: &str) -> Result<(), Box<Response
         beacon.quality.clear();
     }
     Ok(web.crowds.handle(grant, &beacon).map_err(short)?)
-}
-
-fn fallback(web: &Web, stream: &StreamKey) -> Fallback {
-    let (catalog, path) = (web.segments.jobs().catalog(), stream.path());
-    Fallback {
-        has_fallback: catalog.fallback_of(&path).is_some(),
-        on_fallback: catalog.on_fallback.contains(&path),
-    }
 }
 
 fn is_on_demand(web: &Web, stream: &StreamKey) -> bool {

@@ -25,16 +25,14 @@ const [LENGTH, BEFORE] = [1800, 120];
  */
 export async function findPart({ id, seconds }, position, signal) {
   const playlistOf = (/** @type {Record<string, string | number>} */ more) => urlOf("recordings/", "/index.m3u8", { publish: id, ...more });
-  const whole = { playlist: playlistOf({}), offset: 0, end: Infinity };
   if (seconds < LONG) {
-    return whole;
+    return { playlist: playlistOf({}), offset: 0, end: Infinity };
   }
   const from = Math.max(0, Math.floor(position - BEFORE));
   const { ok, status, headers } = await fetch(viaCache(playlistOf({ from, to: from + 1 })), { signal, cache: "no-cache" });
   if (!ok) {
     throw Object.assign(new Error(`the edge answered with status ${status}`), { status });
   }
-  const [first, offset] = [headers.get("selvage-first"), Number(headers.get("selvage-offset"))];
-  // An edge of 0.4.0 has no parts.
-  return first ? { playlist: playlistOf({ first, to: LENGTH }), offset, end: offset + LENGTH } : whole;
+  const [first, offset] = [headers.get("selvage-first") ?? "", Number(headers.get("selvage-offset"))];
+  return { playlist: playlistOf({ first, to: LENGTH }), offset, end: offset + LENGTH };
 }

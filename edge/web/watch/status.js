@@ -161,8 +161,7 @@ export class Status {
     } else if (status === 403 && !isBeside) {
       this.stop();
     } else {
-      // An edge of 0.4.0 has no status, and answers with 404.
-      this.outcome = [401, 403, 404].includes(status) ? "withheld" : "failed";
+      this.outcome = [401, 403].includes(status) ? "withheld" : "failed";
       if (this.outcome === "failed" && this.answer && this.answer.state !== "off") {
         this.#cutOff = { publish: this.answer.publish, until: performance.now() + RETURN_MS };
       }

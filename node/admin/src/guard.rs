@@ -8,9 +8,9 @@ use api::response::Role;
 use api::{ApiReply, ErrorCode};
 use axum::Router;
 use axum::extract::{ConnectInfo, Request};
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use node::admin::{Tokens, is_long};
 use node::config::Secret;
 use node::http::{ClientAddr, Priority, has_local_host, is_forwarded, subscriber};
@@ -19,9 +19,6 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::http::respond;
-
-/// The routes outside the API that readers may use.
-const LISTS: [&str; 5] = ["/status", "/keys", "/recordings", "/apps", "/apps/log"];
 
 /// The extension of an admitted request: the [fingerprint](Tokens::fingerprint) of this node's admin token.
 #[derive(Clone, Default)]
@@ -41,16 +38,17 @@ enum Refusal {
 }
 
 impl Guard {
-    pub(super) fn new(tokens: Tokens) -> Arc<Self> {
+    pub(super) fn new(tokens: Tokens) -> Self {
         let guessers = Mutex::default();
-        Arc::new(Self { tokens, guessers })
+        Self { tokens, guessers }
     }
 
-    /// Lets only admitted requests reach these routes, with their [`Role`] as an extension. The refusals of the API are JSON.
-    pub(super) fn protect(self: &Arc<Self>, routes: Router, is_api: bool) -> Router {
-        let (guard, fingerprint) = (self.clone(), Fingerprint(self.tokens.fingerprint().into()));
+    /// Lets only admitted requests reach these routes, with their [`Role`] as an extension.
+    pub(super) fn protect(self, routes: Router) -> Router {
+        let fingerprint = Fingerprint(self.tokens.fingerprint().into());
+        let guard = Arc::new(self);
         routes.layer(from_fn(move |mut request: Request, next: Next| {
-            let admitted = guard.admit(&request, is_api);
+            let admitted = guard.admit(&request);
             request.extensions_mut().insert(fingerprint.clone());
             async move {
                 match admitted {
@@ -59,13 +57,13 @@ impl Guard {
                         request.extensions_mut().insert(role);
                         next.run(request).await
                     }
-                    Err(refusal) => refusal.respond(is_api),
+                    Err(refusal) => refusal.respond(),
                 }
             }
         }))
     }
 
-    fn admit(&self, request: &Request, is_api: bool) -> Result<Role, Refusal> {
+    fn admit(&self, request: &Request) -> Result<Role, Refusal> {
         let Some(token) = &self.tokens.admin else {
             let why =
                 remote(request).map(|who| format!("{who} need a token; set admin.token_file"));
@@ -83,13 +81,10 @@ impl Guard {
             return Ok(Role::Admin);
         }
         if self.tokens.reader.as_ref().is_some_and(is_given) {
-            let is_list = LISTS.contains(&request.uri().path());
-            return match request.method().is_safe() && (is_api || is_list) {
-                true => Ok(Role::Reader),
-                false => Err(Refusal::Forbidden(
-                    "this token may only read lists and /api/v1".into(),
-                )),
-            };
+            if request.method().is_safe() {
+                return Ok(Role::Reader);
+            }
+            return Err(Refusal::Forbidden("this token may only read".into()));
         }
         if is_limited {
             return Err(Refusal::Guessing);
@@ -105,7 +100,7 @@ impl Guard {
 }
 
 impl Refusal {
-    fn respond(self, is_json: bool) -> Response {
+    fn respond(self) -> Response {
         let (code, text, header) = match &self {
             Self::NoToken => {
                 let how = (header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
@@ -122,11 +117,7 @@ impl Refusal {
                 (ErrorCode::TooManyRequests, text, Some(retry))
             }
         };
-        let status = StatusCode::from_u16(code.status()).unwrap_or(StatusCode::FORBIDDEN);
-        let mut response = match is_json {
-            true => respond(ApiReply::error(code, text)),
-            false => (status, format!("{text}\n")).into_response(),
-        };
+        let mut response = respond(ApiReply::error(code, text));
         response.headers_mut().extend(header);
         response
     }
@@ -175,11 +166,11 @@ mod tests {
 
     fn status(guard: &Guard, from: &str, (name, value): (&str, &str)) -> u16 {
         let peer = ConnectInfo(ClientAddr((from.parse::<IpAddr>().unwrap(), 1).into()));
-        let request = Request::get("/keys").header(name, value).extension(peer);
-        let refusal = guard
-            .admit(&request.body(Body::empty()).unwrap(), false)
-            .err();
-        refusal.map_or(200, |refusal| refusal.respond(false).status().as_u16())
+        let request = Request::get("/api/v1/keys")
+            .header(name, value)
+            .extension(peer);
+        let refusal = guard.admit(&request.body(Body::empty()).unwrap()).err();
+        refusal.map_or(200, |refusal| refusal.respond().status().as_u16())
     }
 
     #[test]

@@ -7,7 +7,6 @@
 //! | `/` | the console |
 //! | `/docs/…` | the manual, for the console's link *Help* |
 //! | `/view/SECRET/…` | [`Admin::viewers`], for the console's player (`view`) |
-//! | `/status`, `/drain`, `/trace`, `/kick`, `/keys`, `/apps`, `/recordings` | adapters to `/api/v1` (`adapters`) |
 //!
 //! Without a token it listens on the loopback only, which the validation of [`Settings`] checks, and
 //! refuses requests from other web pages than the console, through proxies, and for foreign host names. With a token, each
@@ -15,7 +14,6 @@
 //!
 //! The admin port is a crate of its own, so that `node` and the client library do not depend on `api`.
 
-mod adapters;
 mod console;
 mod events;
 mod guard;
@@ -34,7 +32,6 @@ use node::http::Server;
 use node::shutdown::Drain;
 use node::task::Boxed;
 
-pub use self::adapters::plain_status;
 use self::guard::Guard;
 pub use self::http::respond;
 pub use self::view::Preview;
@@ -104,7 +101,7 @@ impl Admin {
             return Ok(None);
         }
         let api = port::routes(PREFIX, &self.node, None, own::refuse(self.api.clone()));
-        let guarded = Guard::new(settings.tokens()?).protect(api, true);
+        let guarded = Guard::new(settings.tokens()?).protect(api);
         Ok(Some(guarded.merge(console::routes(PREFIX))))
     }
 
@@ -112,11 +109,10 @@ impl Admin {
         let view = self.viewers.take().and_then(View::new);
         let view_path = view.as_ref().map(View::path);
         let (node, api) = (self.node.clone(), own::serve(self));
-        let guard = Guard::new(tokens);
+        let api = port::routes("", &node, view_path, api);
         console::routes("")
-            .merge(guard.protect(port::routes("", &node, view_path, api.clone()), true))
+            .merge(Guard::new(tokens).protect(api))
             .merge(view.map_or_else(Router::new, View::routes))
-            .merge(guard.protect(adapters::routes(api), false))
     }
 }
 
@@ -182,21 +178,33 @@ mod tests {
     #[tokio::test]
     async fn tracing_frames_needs_the_token() {
         let router = admin(&Drain::new()).router(tokens());
-        assert_eq!(ask(&router, "POST", "/trace/live/a", &[]).await, 401);
-        let bearing = &[("authorization", "Bearer open")];
-        let path = "/trace/live/a?frames=2";
-        assert_eq!(ask(&router, "POST", path, bearing).await, 200);
+        let (path, bearing) = ("/api/v1/node/traces", &[("authorization", "Bearer open")]);
+        let trace = async |with, frames: u32| {
+            let body = format!(r#"{{"stream":"live/a","frames":{frames}}}"#);
+            send(&router, "POST", path, with, body.into()).await
+        };
+        assert_eq!(trace(&[], 2).await, 401);
+        assert_eq!(trace(bearing, 2).await, 200);
+        assert_eq!(trace(bearing, 9).await, 404);
         assert_eq!(ask(&router, "GET", path, bearing).await, 405);
-        let none = "/trace/live/a?frames=9";
-        assert_eq!(ask(&router, "POST", none, bearing).await, 404);
     }
 
     async fn ask(router: &Router, method: &str, path: &str, with: &[(&str, &str)]) -> StatusCode {
+        send(router, method, path, with, Body::empty()).await
+    }
+
+    async fn send(
+        router: &Router,
+        method: &str,
+        path: &str,
+        with: &[(&str, &str)],
+        body: Body,
+    ) -> StatusCode {
         let mut request = Request::builder().method(method).uri(path);
         for (name, value) in with {
             request = request.header(*name, HeaderValue::from_str(value).unwrap());
         }
-        let request = request.body(Body::empty()).unwrap();
+        let request = request.body(body).unwrap();
         router.clone().oneshot(request).await.unwrap().status()
     }
 
@@ -210,13 +218,16 @@ mod tests {
             &[("authorization", "Bearer opens")],
             &[("authorization", "open")],
         ] {
-            let answered = ask(&router, "POST", "/drain", with).await;
+            let answered = ask(&router, "POST", "/api/v1/node/drain", with).await;
             assert_eq!(answered, StatusCode::UNAUTHORIZED, "{with:?}");
         }
         assert!(!drain.is_draining());
         let bearing = &[("authorization", "Bearer open")];
-        assert_eq!(ask(&router, "GET", "/status", bearing).await, 200);
-        assert_eq!(ask(&router, "POST", "/drain", bearing).await, 202);
+        assert_eq!(ask(&router, "GET", "/api/v1/node", bearing).await, 200);
+        assert_eq!(
+            ask(&router, "POST", "/api/v1/node/drain", bearing).await,
+            200
+        );
         assert!(drain.is_draining());
     }
 
@@ -228,14 +239,11 @@ mod tests {
             ("GET", "/api/v1/keys", 200),
             ("POST", "/api/v1/keys", 403),
             ("DELETE", "/api/v1/keys/a", 403),
-            ("POST", "/drain", 403),
             ("GET", "/api/v1/node/drain", 200),
             ("POST", "/api/v1/node/drain", 403),
             ("POST", "/api/v1/node/traces", 403),
             ("POST", "/api/v1/apps/chat/deploy", 403),
             ("PUT", "/api/v1/segments/a.flv?stream=live/a", 403),
-            ("GET", "/keys", 200),
-            ("GET", "/recordings/live/api/v1/a", 403),
         ] {
             assert_eq!(ask(&router, method, path, reader).await, status, "{path}");
             assert_eq!(ask(&router, method, path, &[]).await, 401, "{path}");
@@ -248,9 +256,9 @@ mod tests {
         let drain = Drain::new();
         let router = admin(&drain).router(Tokens::default());
         let page = &[("origin", "http://example.org")];
-        let answered = ask(&router, "POST", "/drain", page).await;
+        let answered = ask(&router, "POST", "/api/v1/node/drain", page).await;
         assert_eq!(answered, StatusCode::FORBIDDEN);
         assert!(!drain.is_draining());
-        assert_eq!(ask(&router, "POST", "/drain", &[]).await, 202);
+        assert_eq!(ask(&router, "POST", "/api/v1/node/drain", &[]).await, 200);
     }
 }

@@ -32,7 +32,7 @@ fn a_kicked_hls_viewer_stays_out_for_a_while_and_a_ban_ends_its_neighbours() {
     let stage = Stage::start("");
     let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
     let [amy, bob] = ["amy", "bob"].map(|name| {
-        stage.issue(&edge, name, "");
+        stage.issue(&edge, name);
         let query = format!("key={}", secret(name));
         until("it plays", PLAYER, || status(&edge, &query) == 200);
         query

@@ -70,7 +70,7 @@ fn what_the_decision_does_not_depend_on_makes_no_viewer() {
     assert_viewers(&open, 1);
 
     let keyed = stage.edge(2, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
-    stage.issue(&keyed, "amy", "");
+    stage.issue(&keyed, "amy");
     for key in ["other".to_owned(), secret("amy")] {
         for (more, header) in [
             ("N", "X-A: b"),

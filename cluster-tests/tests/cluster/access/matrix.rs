@@ -62,7 +62,6 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
         (
             Route::ChannelTexts
             | Route::ChannelPoster
-            | Route::Air
             | Route::Status
             | Route::ChatReading
             | Route::ChatWriting,
@@ -93,7 +92,6 @@ const fn is_closed(route: Route, mechanism: Mechanism) -> bool {
 
 /// Routes and protocols of an edge that are no row, and why.
 const NO_ROW: &[(&str, &str)] = &[
-    ("/selvage/chat", "a page that is the same for all visitors"),
     (
         "path",
         "pages and scripts are the same for everybody, and contain no data",
@@ -438,7 +436,7 @@ fn ban_of_a_publisher(column: &Column) {
 fn ends_with(column: &Column, command: &str) {
     let stage = Stage::with_channels("");
     let edge = stage.edge(1, &rule(&format!("{ALL}\nkey = 'other'")));
-    stage.issue(&edge, "amy", "");
+    stage.issue(&edge, "amy");
     let visitor = Visitor::with(format!("key={}", secret("amy")));
     column.ends(&stage, &edge, &visitor, || drop(stage.tell(command)));
 }

@@ -219,11 +219,15 @@ mod needs_system {
             cluster.edges[0].addr,
             cluster.edges[0].process.listening("edge-0", "admin"),
         );
-        let operate = |path: &str, body: &str| {
-            let response = Request::new("POST", path).body(body.as_bytes()).send(admin);
+        let operate = |path: &str, body: serde_json::Value| {
+            let request = Request::new("POST", path).body(body.to_string().as_bytes());
+            let response = request.send(admin);
             response.unwrap().into_success().unwrap()
         };
-        operate("/keys/amy", &secret("amy"));
+        operate(
+            "/api/v1/keys",
+            serde_json::json!({"name": "amy", "key": secret("amy")}),
+        );
 
         let [by_nginx, by_haproxy, to_untrusting] =
             [8001, 8002, 8003].map(|port| SocketAddr::from((here.addr(), port)));
@@ -302,7 +306,10 @@ mod needs_system {
         until("both publish", PLAYER, || {
             log().matches(": publish begins").count() == 2
         });
-        operate(&format!("/kick/{}?for=600", far.addr()), "");
+        operate(
+            "/api/v1/kicks",
+            serde_json::json!({"address": far.addr(), "seconds": 600}),
+        );
         for ffmpeg in encoders {
             ffmpeg.wait(PLAYER);
         }
@@ -322,7 +329,7 @@ mod needs_system {
     fn the_cache_of_nginx_keeps_open_segments_and_no_protected_ones() {
         let (stage, folder) = (Stage::start(""), tempfile::tempdir().unwrap());
         let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\non = 'vod'");
-        stage.issue(&edge, "amy", "");
+        stage.issue(&edge, "amy");
         let cache = ports::free(1)[0];
         let location = "proxy_cache all; add_header X-Cache $upstream_cache_status;";
         let _nginx = nginx(folder.path(), cache, edge.node.addr, location);

@@ -13,7 +13,7 @@ use super::stage::{Stage, secret, webhook};
 fn a_viewer_whose_play2_was_refused_ends_with_its_key() {
     let stage = Stage::start("");
     let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
-    stage.issue(&edge, "amy", "");
+    stage.issue(&edge, "amy");
     let mut viewer = NetStream::connect(edge.node.addr);
     viewer.say("play", &[Amf::text(&format!("a?key={}", secret("amy")))]);
     viewer.picture();
@@ -240,7 +240,8 @@ fn an_edge_that_reaches_only_a_cut_off_origin_accepts_no_revoked_key() {
             .unwrap()
             .0
     };
-    operate("POST", "/keys/amy?may=play", &secret("amy"));
+    let key = serde_json::json!({"name": "amy", "may": ["play"], "key": secret("amy")});
+    operate("POST", "/api/v1/keys", &key.to_string());
     let stale = cluster.origins[2].addr;
     let first = Node::edge(1, &[stale], &settings.args());
     until("the third origin has the key", SOON, || {
@@ -248,7 +249,7 @@ fn an_edge_that_reaches_only_a_cut_off_origin_accepts_no_revoked_key() {
     });
     drop(first);
     cluster.origins[2].process.kill();
-    operate("DELETE", "/keys/amy", "");
+    operate("DELETE", "/api/v1/keys/amy", "");
     for origin in &mut cluster.origins[..2] {
         origin.process.kill();
     }

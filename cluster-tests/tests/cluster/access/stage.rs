@@ -148,10 +148,11 @@ impl Stage {
     }
 
     /// Issues a key with this secret, and waits until an edge knows it.
-    pub(crate) fn issue(&self, edge: &Edge, name: &str, query: &str) {
-        let path = format!("/keys/{name}?may=publish,play,read,write&{query}");
-        let issued = Request::new("POST", &path)
-            .body(secret(name).as_bytes())
+    pub(crate) fn issue(&self, edge: &Edge, name: &str) {
+        let may = ["publish", "play", "read", "write"];
+        let key = serde_json::json!({"name": name, "may": may, "key": secret(name)});
+        let issued = Request::new("POST", "/api/v1/keys")
+            .body(key.to_string().as_bytes())
             .send(self.admin);
         issued.unwrap().into_success().unwrap();
         let path = format!("/selvage/cluster?key={}", secret(name));

@@ -28,10 +28,11 @@ pub(super) fn with_file(folder: &Path, file: &Path, plan: Plan) -> Site {
 /// Waits until the edge tells viewers this about `live/a`.
 #[track_caller]
 fn until_viewers_are_told(site: &Site, edge: usize, on_fallback: bool) {
-    let wanted = json!({"has_fallback": true, "on_fallback": on_fallback});
     until("viewers are told what is on air", PLAYER, || {
-        let answer = Request::new("GET", "/selvage/air/live/a").send(site.public(edge));
-        answer.unwrap().text().trim() == wanted.to_string().as_str()
+        let answer = Request::new("GET", "/selvage/status/live/a").send(site.public(edge));
+        let status: serde_json::Value =
+            serde_json::from_slice(&answer.unwrap().body).unwrap_or_default();
+        status["has_fallback"] == true && (status["state"] == "fallback") == on_fallback
     });
 }
 

@@ -42,14 +42,7 @@ impl Listing {
 }
 
 fn is_of(epoch: &serde_json::Value) -> impl Fn(&Segment) -> bool {
-    // The previous release lists some names with `r`.
-    // Last needed for release 0.4.0.
-    move |segment| {
-        segment
-            .name
-            .trim_start_matches('r')
-            .starts_with(&format!("{epoch}-"))
-    }
+    move |segment| segment.name.starts_with(&format!("{epoch}-"))
 }
 
 #[test]

@@ -1,196 +1,174 @@
-//! The sessions of release 0.4.0 become broadcasts.
+//! The sessions of release 0.4.0 become broadcasts. `cluster-tests/releases/README.md` describes the data folder that it has written.
 
 use std::fs;
-use std::path::Path;
-use std::time::UNIX_EPOCH;
+use std::path::{Path, PathBuf};
 
-use selvage_cluster_tests::lab::numbered::{Manual, frames_of};
-use selvage_cluster_tests::lab::process::{Launch, selvage};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
+use selvage_cluster_tests::lab::field::copy;
+use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::numbered::{FrameId, SHORT, frames_in, frames_of, record};
+use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until};
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
-use super::{RECORDING, create, frames_at, send, until_off_air};
 use crate::product::serve::Server;
-use crate::product::site::{Api, len};
+use crate::product::site::len;
 
-pub(super) fn start_earlier(folder: &Path) -> Server {
-    let any = ports::any();
-    let words = format!("serve --rtmp {any} --http {any} --admin {any}");
-    let mut process = Process::spawn(
-        "serve",
-        Launch::earlier()
-            .command()
-            .args(words.split(' '))
-            .current_dir(folder),
-    );
-    let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-    let token = fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
-    let api = Api {
-        addr,
-        token: token.trim().to_owned(),
-    };
-    api.until("/recordings", |_| true);
-    Server { process, rtmp, api }
+/// The broadcasts of the private channel `play`. The hidden one has session 11, and the named one 12 and 13.
+const HIDDEN: u64 = 39;
+const NAMED: u64 = 48;
+
+/// A segment of `play`, which has session 12.
+const PRIVATE_SEGMENT: &str = "play/1798982524162-48-1-33-6600-3000-0-1558a.flv";
+
+fn stored() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("releases/0.4.0")
 }
 
-fn record(server: &Server, link: &str, session: u32, is_ended: bool) {
-    let mut encoder = Manual::publish(server.rtmp, "choir");
-    send(&mut encoder, (server.rtmp, link), session, 0..30);
-    if is_ended {
-        server.api.must("POST /sessions/stop?stream=live/choir");
-    }
-    encoder.finish();
-    until_off_air(&server.api);
+/// A copy of the stored files, with these settings. The stored push and pull reach no host.
+fn prepare(settings: &str) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    copy(&stored(), folder.path()).unwrap();
+    let settings = format!("access.trust_loopback = true\njobs.confirm_hosts = false\n{settings}");
+    fs::write(folder.path().join("selvage.toml"), settings).unwrap();
+    folder
 }
 
-fn names(sessions: &Value) -> Vec<Value> {
-    let all = sessions.as_array().unwrap().iter();
-    all.map(|it| json!([it["id"], it["title"]])).collect()
+/// The query of the share link of `play`.
+fn link() -> String {
+    let notes: Value =
+        serde_json::from_slice(&fs::read(stored().join("channel.json")).unwrap()).unwrap();
+    format!("key={}", notes["link"].as_str().unwrap())
+}
+
+fn served(server: &Server, name: &str, query: &str) -> Vec<FrameId> {
+    let response =
+        Request::new("GET", &format!("/recordings/live/{name}.flv?{query}")).send(server.rtmp);
+    frames_in(&response.unwrap().into_success().unwrap_or_default())
+}
+
+fn sessions(numbers: &[u32]) -> Vec<FrameId> {
+    numbers
+        .iter()
+        .flat_map(|number| frames_of(*number, SHORT))
+        .collect()
+}
+
+/// Waits until the broadcasts of a stream have so many recorded seconds together, and returns them.
+#[track_caller]
+fn until_listed(server: &Server, name: &str, seconds: u64) -> Vec<Value> {
+    let all = |listed: &Value| listed["broadcasts"].as_array().unwrap().clone();
+    all(&server
+        .api
+        .until(&format!("/broadcasts?stream=live/{name}"), |listed| {
+            let lengths = all(listed)
+                .into_iter()
+                .filter_map(|one| one["recording"]["seconds"].as_u64());
+            lengths.sum::<u64>() == seconds
+        }))
 }
 
 #[test]
 fn sessions_keep_their_ids_titles_and_privacy_and_the_last_one_is_continued() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(
-        folder.path().join("selvage.toml"),
-        "access.trust_loopback = true",
+    let folder = prepare("record.session_gap = '36500d'");
+    let (server, link) = (Server::start(folder.path()), link());
+    let api = &server.api;
+    until_listed(&server, "play", 12);
+    api.must("DELETE /channels/play/fallback");
+    record(server.rtmp, "play", "live", 4);
+    let listed = until_listed(&server, "play", 15).into_iter();
+    let listed = listed.map(|one| json!([one["id"], one["title"], one["visibility"]]));
+    assert_eq!(
+        Value::from_iter(listed),
+        json!([[NAMED, "Premiere", "private"], [HIDDEN, null, "hidden"]])
+    );
+    api.until("/streams", |listed| len(&listed["streams"]) == 0);
+
+    api.must(r#"POST /channels/play {"private":false}"#);
+    assert_eq!(served(&server, "play", ""), []);
+    assert_eq!(served(&server, "play", &link), sessions(&[12, 13, 4]));
+    api.must(r#"POST /channels/play {"open_broadcasts":true}"#);
+    until("the private broadcast is public", SOON, || {
+        served(&server, "play", "") == sessions(&[12, 13, 4])
+    });
+    api.must(&format!(
+        r#"POST /broadcasts/{HIDDEN}?stream=live/play {{"visibility":"public"}}"#
+    ));
+    assert_eq!(served(&server, "play", "")[0].session, 11);
+    api.must(&format!("DELETE /broadcasts/{HIDDEN}?stream=live/play"));
+    assert_eq!(served(&server, "play", ""), sessions(&[12, 13, 4]));
+}
+
+#[test]
+fn the_recording_of_a_rendition_follows_its_channel() {
+    let folder = prepare(super::renditions::RULE);
+    let (server, link) = (Server::start(folder.path()), link());
+    let (api, rendition) = (&server.api, |query| served(&server, "play_360p", query));
+    until_listed(&server, "play", 12);
+    api.must(r#"POST /channels/play {"private":false}"#);
+    until("the link opens the rendition", SOON, || {
+        rendition(&link) == sessions(&[14])
+    });
+    assert_eq!(rendition(""), []);
+    api.must(r#"POST /channels/play {"open_broadcasts":true}"#);
+    until("the rendition is public", SOON, || {
+        rendition("") == sessions(&[14])
+    });
+    api.must(r#"POST /broadcasts/latest?stream=live/play {"visibility":"hidden"}"#);
+    assert_eq!(rendition(&link), []);
+    api.must("DELETE /channels/play?delete_recording=true");
+    assert_eq!(api.ask("GET /recordings/live/play_360p").0, 200);
+    assert_eq!(rendition(""), []);
+}
+
+/// Loses the data folder, but not the recordings. The channel `main`, which is public in the backup, has one more segment with this name,
+/// as if it had become private after the backup and had recorded session 12 then.
+fn lose_data_after_recording(name: &str) -> TempDir {
+    let folder = prepare("record.folder = 'recordings'\nrecord.session_gap = '0s'");
+    let [data, recordings] = ["selvage-data", "recordings"].map(|name| folder.path().join(name));
+    fs::rename(data.join("origin-0/recordings"), &recordings).unwrap();
+    fs::remove_dir_all(data).unwrap();
+    let streams = recordings.join("live/_definst_");
+    fs::copy(
+        streams.join(PRIVATE_SEGMENT),
+        streams.join("main").join(name),
     )
     .unwrap();
-    let mut earlier = start_earlier(folder.path());
-    let link = create(&earlier.api, true);
-    for session in 1..=3 {
-        record(&earlier, &link, session, session < 3);
-    }
-    let sessions = || earlier.api.must(&format!("GET {RECORDING}"))["sessions"].clone();
-    let ids = [0, 1, 2].map(|it| sessions()[it]["id"].clone());
-    for (id, change) in ids.iter().zip([
-        r#"{"title":"Easter"}"#,
-        r#"{"hidden":true}"#,
-        r#"{"hidden":true}"#,
-    ]) {
-        earlier
-            .api
-            .must(&format!("POST /sessions/{id}?stream=live/choir {change}"));
-    }
-    let before = names(&sessions());
-    earlier.process.terminate();
-    earlier.process.wait(SOON).well("serve");
-
-    let server = Server::start(folder.path());
-    let (api, edge) = (&server.api, server.rtmp);
-    api.must(r#"POST /channels/choir {"title":"Choir"}"#);
-    record(&server, &link, 4, false);
-    let listed = api.must("GET /broadcasts?stream=live/choir")["broadcasts"].clone();
-    assert_eq!(Vec::from_iter(names(&listed).into_iter().rev()), before);
-    assert_eq!(
-        [0, 1, 2].map(|it| listed[it]["visibility"].clone()),
-        ["hidden", "hidden", "private"]
-    );
-
-    api.must(r#"POST /channels/choir {"private":false}"#);
-    assert_eq!(frames_at(edge, ".flv"), []);
-    assert_eq!(frames_at(edge, &format!(".flv?{link}")), frames_of(1, 30));
-    api.must(&format!(
-        r#"POST /sessions/{}?stream=live/choir {{"hidden":false}}"#,
-        ids[2]
-    ));
-    assert_eq!(frames_at(edge, ".flv"), []);
-    api.must(&format!("DELETE /broadcasts/{}?stream=live/choir", ids[1]));
-    api.must(r#"POST /channels/choir {"open_broadcasts":true}"#);
-    until("the private broadcasts are public", SOON, || {
-        frames_at(edge, ".flv") == [1, 3, 4].map(|it| frames_of(it, 30)).concat()
-    });
+    folder
 }
 
-/// Keeps the recordings when the data folder is removed.
-const OWN_FOLDER: &str =
-    "access.trust_loopback = true\nrecord.folder = 'recordings'\nrecord.session_gap = '0s'";
-
-fn run(folder: &Path, words: &str) {
-    let process = Process::spawn(words, selvage().args(words.split(' ')).current_dir(folder));
-    process.wait(PLAYER).well(words);
-}
-
-fn back_up(folder: &Path, server: &Server) {
-    let admin = format!(
-        "--admin {} --token-file selvage-data/admin.token",
-        server.api.addr
-    );
-    run(folder, &format!("backup backup.tar --no-media {admin}"));
-}
-
-/// Frames that are sent at once date their segments ahead.
-fn until_past(second: u64) {
-    until("the recording lies in the past", SOON, || {
-        UNIX_EPOCH.elapsed().unwrap().as_secs() > second
-    });
+fn restore(folder: &Path) -> Server {
+    let words = ["restore", "backup.tar", "--data", "selvage-data"];
+    let process = Process::spawn("restore", selvage().args(words).current_dir(folder));
+    process.wait(PLAYER).well("restore");
+    Server::start(folder)
 }
 
 #[test]
 fn a_log_that_has_not_witnessed_a_recording_keeps_it_for_operators() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("selvage.toml"), OWN_FOLDER).unwrap();
-    let mut earlier = start_earlier(folder.path());
-    let link = create(&earlier.api, false);
-    record(&earlier, &link, 1, true);
-    back_up(folder.path(), &earlier);
-    earlier.api.must(r#"POST /channels/choir {"private":true}"#);
-    record(&earlier, &link, 2, true);
-    let newest = &earlier.api.must(&format!("GET {RECORDING}"))["sessions"][1];
-    earlier.process.kill();
-    until_past(newest["began"].as_u64().unwrap());
-
-    let data = folder.path().join("selvage-data");
-    fs::remove_dir_all(&data).unwrap();
-    run(folder.path(), "restore backup.tar --data selvage-data");
-    let mut restored = Server::start(folder.path());
-    let listed = |api: &Api| {
-        let listed = api.until("/broadcasts?stream=live/choir", |it| {
-            len(&it["broadcasts"]) == 2
-        });
-        listed["broadcasts"].clone()
-    };
-    listed(&restored.api);
-    assert_eq!(frames_at(restored.rtmp, ".flv"), frames_of(1, 30));
+    let folder = lose_data_after_recording("1798982600000-99-1-33-6600-3000-0-1558a.flv");
+    let mut restored = restore(folder.path());
+    until_listed(&restored, "main", 9);
+    assert_eq!(served(&restored, "main", ""), sessions(&[1, 2]));
     restored.process.kill();
 
-    fs::remove_dir_all(&data).unwrap();
+    fs::remove_dir_all(folder.path().join("selvage-data")).unwrap();
     let new = Server::start(folder.path());
-    let first = listed(&new.api)[1]["id"].clone();
-    assert_eq!(frames_at(new.rtmp, ".flv"), []);
+    let first = until_listed(&new, "main", 9).pop().unwrap()["id"].take();
+    assert_eq!(served(&new, "main", ""), []);
     new.api.must(&format!(
-        r#"POST /broadcasts/{first}?stream=live/choir {{"visibility":"public"}}"#
+        r#"POST /broadcasts/{first}?stream=live/main {{"visibility":"public"}}"#
     ));
-    assert_eq!(frames_at(new.rtmp, ".flv"), frames_of(1, 30));
+    assert_eq!(served(&new, "main", ""), sessions(&[1]));
 }
 
 #[test]
 fn a_publish_that_became_private_after_the_backup_stays_closed() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("selvage.toml"), OWN_FOLDER).unwrap();
-    let mut earlier = start_earlier(folder.path());
-    let link = create(&earlier.api, false);
-    let mut encoder = Manual::publish(earlier.rtmp, "choir");
-    send(&mut encoder, (earlier.rtmp, &link), 1, 0..80);
-    earlier
-        .api
-        .until("/recordings", |it| len(&it["recordings"]) == 1);
-    back_up(folder.path(), &earlier);
-    let began = earlier.api.must(&format!("GET {RECORDING}"))["began"]
-        .as_u64()
-        .unwrap();
-    until_past(began + 8);
-    earlier.api.must(r#"POST /channels/choir {"private":true}"#);
-    send(&mut encoder, (earlier.rtmp, &link), 1, 80..150);
-    encoder.finish();
-    until_off_air(&earlier.api);
-    earlier.process.kill();
-    until_past(UNIX_EPOCH.elapsed().unwrap().as_secs() + 2);
-
-    fs::remove_dir_all(folder.path().join("selvage-data")).unwrap();
-    run(folder.path(), "restore backup.tar --data selvage-data");
-    let restored = Server::start(folder.path());
-    restored.api.until(RECORDING, |it| it["seconds"] == 15);
-    let shown = frames_at(restored.rtmp, ".flv");
-    assert!(shown.iter().all(|it| it.number < 80), "{shown:?}");
+    // The last publish of `main` in the backup has the epoch 15, and ends before frame 33.
+    let folder = lose_data_after_recording("1798982560000-15-33-65-6600-3000-0-1558a.flv");
+    let restored = restore(folder.path());
+    until_listed(&restored, "main", 9);
+    let shown = served(&restored, "main", "");
+    assert!(shown.starts_with(&sessions(&[1])), "{shown:?}");
+    assert!(shown.iter().all(|frame| frame.session != 12), "{shown:?}");
 }

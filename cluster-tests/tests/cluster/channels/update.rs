@@ -1,4 +1,4 @@
-//! Channels while a cluster is updated from the previous release, which stores them in another way.
+//! Channels while a cluster is updated from the previous release.
 
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
@@ -24,9 +24,6 @@ const PROTECTED: [&str; 5] = [
     "/selvage/channel/live/main",
     "/selvage/poster/live/main",
 ];
-
-/// An origin logs this when it has migrated the settings.
-pub(crate) const MIGRATED: &str = "the settings have the format of release";
 
 struct Update {
     origins: [Node; 3],
@@ -101,12 +98,6 @@ impl Update {
             }
         }
     }
-
-    fn is_migrated(&self) -> bool {
-        self.origins
-            .iter()
-            .any(|it| it.process.stderr().contains(MIGRATED))
-    }
 }
 
 #[test]
@@ -163,7 +154,7 @@ fn a_private_channel_stays_closed_and_can_be_changed_at_each_step_of_an_update()
     Update::replace(&mut update.edges[0]);
     update.change();
     update.origins[..2].iter_mut().for_each(Update::replace);
-    // With each leader, a change takes another way.
+    // A leader of each release commits changes.
     for leader in ["origin-2", "origin-0"] {
         until_ok(SOON, || {
             let said = command(addrs[0], &["transfer", leader]);
@@ -172,9 +163,7 @@ fn a_private_channel_stays_closed_and_can_be_changed_at_each_step_of_an_update()
         update.change();
     }
     deploy(2);
-    assert!(!update.is_migrated(), "origin-2 would skip the new entries");
     Update::replace(&mut update.origins[2]);
-    until("the settings are migrated", SOON, || update.is_migrated());
     update.change();
     drop(live);
     Update::replace(&mut update.edges[1]);
@@ -214,72 +203,4 @@ fn a_private_channel_stays_closed_and_can_be_changed_at_each_step_of_an_update()
     api.must(&format!("POST /apps/{APP}/rollback"));
     api.until("/apps", |it| it["applications"][0]["version"] == "1");
     deploy(3);
-}
-
-/// Such an origin would skip the entries that change channels, and then tell edges that a private channel is public.
-#[test]
-fn an_origin_of_the_previous_release_gets_no_entries_after_the_migration() {
-    let origin = Node::founding(0, &ports::free(1), &[]);
-    until("the settings are migrated", SOON, || {
-        origin.process.stderr().contains(MIGRATED)
-    });
-    let (folder, mut join) = (tempfile::tempdir().unwrap(), Launch::earlier().command());
-    join.args([
-        "origin",
-        "--id",
-        "origin-1",
-        "--listen",
-        &ports::free(1)[0].to_string(),
-    ]);
-    join.args(["--http", &ports::any(), "--join", &origin.addr.to_string()]);
-    let old = Process::spawn("origin-1", join.arg("--data").arg(folder.path()));
-    until("the old origin is told why", SOON, || {
-        old.stderr().contains("update this origin to release")
-    });
-    let status = command(origin.addr, &["status"]).stdout;
-    assert!(status.contains("learner"), "{status}");
-}
-
-#[test]
-fn edges_do_not_ask_an_origin_that_has_missed_the_migration() {
-    let (earlier, addrs) = (Launch::earlier(), ports::free(3));
-    let mut origins = [0, 1, 2].map(|it| Node::founding_as(&earlier, it, &addrs, &[]));
-    for origin in &origins {
-        until_ok(SOON, || origin.readiness());
-    }
-    origins[..2].iter_mut().for_each(Update::replace);
-    origins[2].process.kill();
-    let folder = tempfile::tempdir().unwrap();
-    let token = folder.path().join("token");
-    std::fs::write(&token, TOKEN).unwrap();
-    let config = Settings::new(&format!(
-        "[admin]\nlisten = '{}'\ntoken_file = {token:?}\n",
-        ports::any()
-    ));
-    let mut edge = Node::edge(0, &addrs, &config.args());
-    until("the settings are migrated", 2 * SOON, || {
-        origins
-            .iter()
-            .any(|it| it.process.stderr().contains(MIGRATED))
-    });
-    let api = Api {
-        addr: edge.process.listening(&edge.id, "admin"),
-        token: TOKEN.to_owned(),
-    };
-    api.until("/channels", |_| true);
-    api.must(r#"POST /channels {"name":"fresh"}"#);
-
-    origins[2].start_again();
-    until("the old origin hears the leader", SOON, || {
-        origins[2]
-            .process
-            .stderr()
-            .contains("update this origin to release")
-    });
-    until("the edge has a link to each origin", SOON, || {
-        edge.links() == 3
-    });
-    for _ in 0..50 {
-        assert_eq!(api.must("GET /channels")["channels"][0]["name"], "fresh");
-    }
 }

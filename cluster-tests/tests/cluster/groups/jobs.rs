@@ -178,7 +178,7 @@ fn get(admin: SocketAddr, path: &str) -> Value {
 }
 
 fn is_active(admin: SocketAddr, direction: &str) -> bool {
-    let status = get(admin, "/status");
+    let status = get(admin, "/api/v1/node");
     let mut exchanges = status["exchanges"].as_array().into_iter().flatten();
     exchanges.any(|it| it["direction"] == direction && it["active"] == true)
 }

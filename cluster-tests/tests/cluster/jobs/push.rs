@@ -356,12 +356,7 @@ fn lose_three_workers() -> [Duration; 3] {
         lose(|it| it.terminate()).0,
     ];
     site.cluster.edges[1].process.thaw();
-    until_ok(SOON, || {
-        let status = http::Request::new("GET", "/status")
-            .headers(&[format!("Authorization: Bearer {}", site.edges[1].token)]);
-        let status = status.send(site.edges[1].addr).unwrap().text();
-        status.contains("\"jobs\":[]").then_some(()).ok_or(status)
-    });
+    site.edges[1].until("/node", |node| node["jobs"] == serde_json::json!([]));
     until_more_is_sent(&site, "one");
     // Only the frozen worker's connection was still open when the next one came, and that worker has not come back.
     assert_eq!(

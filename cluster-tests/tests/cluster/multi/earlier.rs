@@ -79,16 +79,3 @@ async fn the_client_uses_operations_at_an_earlier_server_and_survives_its_restar
     })
     .await;
 }
-
-#[test]
-fn an_earlier_edge_is_named_as_the_reason_that_a_removal_fails() {
-    let origin = Node::origin(0);
-    let edge = Node::lasting_edge_as(&Launch::earlier(), 0, &[origin.addr], &[]);
-    until("the edge is ready", SOON, || edge.is_ready());
-    let url = format!("rtmp://{}/app", edge.addr);
-    let said = so(&["remove-items", &url, "o", "log", "7"]).stderr;
-    assert!(
-        said.contains("Unsupported") && said.contains("0.5.0"),
-        "{said}"
-    );
-}

@@ -279,17 +279,5 @@ fn origins_can_return_to_the_previous_release_until_the_last_one_is_updated() {
     for origin in &mut origins {
         replace(origin, &current);
     }
-    until("the migrated state is saved", SOON, || {
-        origins[0].process.stderr().contains("snapshot saved")
-    });
-    stop(&mut origins[0]);
-    let refused = origins[0].try_again_as(&earlier).wait(SOON);
-    assert!(
-        refused.stderr.contains("the saved state cannot be read"),
-        "{}",
-        refused.stderr
-    );
-    origins[0].start_again();
-    until_ok(SOON, || origins[0].readiness());
     has_data();
 }

@@ -1,4 +1,4 @@
-//! The admin commands and the routes outside `/api`, also while the command, the edge or the origin is of the previous release.
+//! The admin commands, also while the command, the edge or the origin is of the previous release.
 
 use std::net::SocketAddr;
 
@@ -191,76 +191,6 @@ fn the_commands_that_ask_all_nodes_work_at_an_earlier_node() {
 }
 
 #[test]
-fn the_routes_outside_the_api_respond_as_released() {
-    let responses = |launch: Launch| {
-        let pair = Pair::start(&launch, &launch);
-        let import = format!("record import {} vod/a", Fixture::H264.path().display());
-        pair.run(&launch, pair.at_edge, &import).well("import");
-        // The time of the import decides how many segments it makes.
-        let list = send(
-            pair.at_edge,
-            TOKEN,
-            Request::new("GET", "/recordings/vod/a"),
-        )
-        .text();
-        let segments = super::site::len(&serde_json::from_str::<Value>(&list).unwrap()["parts"]);
-        let all_segments = format!("{{\"pieces\":{segments}}}");
-        let requests = [
-            "POST /keys/amy?may=play&for=60 s3cret",
-            "POST /keys/amy",
-            "POST /keys/amy/rotate?grace=5 other",
-            "POST /keys/zoe two words",
-            "POST /kick/amy?for=1",
-            "POST /kick/192.0.2.7",
-            "DELETE /keys/amy",
-            "DELETE /keys/amy",
-            "GET /keys",
-            r#"POST /apps/chat/deploy {"main.asc":"1;"}"#,
-            r#"POST /apps/chat/deploy {"main.asc":"("}"#,
-            "POST /apps/chat/reload",
-            "POST /apps/none/reload",
-            "GET /apps",
-            "GET /apps/log?after=x",
-            "POST /recordings/live/a?record=true",
-            "GET /recordings/live/a",
-            "GET /recordings/live/a.flv",
-            "GET /recordings/live",
-            "GET /recordings/vod/a/0000000000001-1-0-1-0-1-0-9r.flv",
-            "PUT /recordings/vod/a/0000000000001-1-0-1-0-1-0-9r.flv damaged",
-            "DELETE /recordings/vod/a",
-            "GET /recordings",
-            "POST /trace/live/a",
-            "GET /drain",
-        ];
-        let mut all = Vec::new();
-        for at in [pair.at_edge, pair.at_origin] {
-            all.extend(requests.map(|request| {
-                let mut words = request.splitn(3, ' ');
-                let mut word = || words.next().unwrap_or_default();
-                let response = send(
-                    at,
-                    TOKEN,
-                    Request::new(word(), word()).body(word().as_bytes()),
-                );
-                let kind = response.header("content-type");
-                format!(
-                    "{request}: {} {kind:?} {}",
-                    response.status,
-                    response.text().replace(&all_segments, "all segments")
-                )
-            }));
-        }
-        all
-    };
-    for (now, released) in responses(Launch::default())
-        .iter()
-        .zip(responses(Launch::earlier()))
-    {
-        assert_eq!(*now, released);
-    }
-}
-
-#[test]
 fn the_read_token_exports_nothing_and_nodes_show_their_release() {
     let (now, earlier) = (Launch::default(), Launch::earlier());
     for (origin, edge, edge_version) in [
@@ -273,13 +203,7 @@ fn the_read_token_exports_nothing_and_nodes_show_their_release() {
             pair.at_edge,
             &format!("record import {} vod/a", Fixture::H264.path().display()),
         );
-        let list = send(
-            pair.at_edge,
-            TOKEN,
-            Request::new("GET", "/recordings/vod/a"),
-        )
-        .text();
-        let name = serde_json::from_str::<Value>(&list).unwrap()["parts"][0].take();
+        let name = api(pair.at_edge).must("GET /segments?stream=vod/a")["segments"][0].take();
         for path in [
             "/segments".to_owned(),
             format!("/segments/{}", name.as_str().unwrap()),

@@ -314,7 +314,8 @@ fn play_and_list(hours: u64, recordings: usize) -> (Duration, Duration) {
     );
 
     let began = Instant::now();
-    let (status, list) = http::get(edge.admin, "/recordings").unwrap();
+    let (status, list) =
+        http::get(edge.admin, "/api/v1/recordings?scan=true&limit=100000").unwrap();
     let listed = began.elapsed();
     assert_eq!(
         (status, list.matches("\"stream\"").count()),

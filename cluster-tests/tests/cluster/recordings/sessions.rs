@@ -338,7 +338,7 @@ fn an_edge_of_the_previous_release_does_not_show_a_hidden_session() {
     let status = || get(earlier.addr, &format!(".flv?publish={id}")).status;
     until("the session is served", SOON, || status() == 200);
     api.must(&format!(
-        r#"POST /sessions/{id}?stream=live/rec {{"hidden":true}}"#
+        r#"POST /broadcasts/{id}?stream=live/rec {{"visibility":"hidden"}}"#
     ));
     until("the session is hidden", SOON, || status() == 404);
 }

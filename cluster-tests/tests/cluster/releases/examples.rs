@@ -35,15 +35,14 @@ mod needs_system {
 
     /// The pages of the previous release's manual with examples, the beginning of each example, and a condition that holds after it.
     #[rustfmt::skip]
-    const EXAMPLES: [(&str, &str, &str); 8] = [
+    const EXAMPLES: [(&str, &str, &str); 7] = [
         ("client/web/README.md", "js\nimport", "video.currentTime > 0.5"),
-        ("docs/web-client.md", "html\n<video", "video.currentTime > 0.5"),
-        ("docs/web-client.md", "js\nconst stream", "(await fetch('/live/camera/index.m3u8')).ok"),
-        ("docs/web-client.md", "js\nconst connection", "connection.connected"),
-        ("docs/shared-objects.md", "html\n<script", "board.version > 0 && board.data.topic === 'Weaving'"),
-        ("docs/web-client.md", "js\nconst room", "likes > 0 && room.data.topic === 'Weaving' && room.presence.length === 1"),
+        ("docs/shared-objects.md", "html\n<video", "video.currentTime > 0.5"),
+        ("docs/shared-objects.md", "js\nconst stream", "(await fetch('/live/camera/index.m3u8')).ok"),
+        ("docs/shared-objects.md", "js\nconst connection", "connection.connected"),
+        ("docs/shared-objects.md", "js\nconst room", "likes > 0 && room.data.topic === 'Weaving' && room.presence.length === 1"),
         ("docs/shared-objects.md", "js\nconst best", "best === score && board.data.best === score"),
-        ("docs/tutorial-counter.md", "html\n<!doctype", "output.textContent === '1' || void (window.clicked ??= button.onclick())"),
+        ("docs/shared-objects.md", "html\n<!doctype", "output.textContent === '1' || void (window.clicked ??= button.onclick())"),
     ];
 
     /// The elements and variables that the manual's fragments take for granted.

@@ -1,5 +1,6 @@
 //! The data folder of `selvage serve` opens whole in a later release.
 
+mod broadcasts;
 mod channel;
 
 use std::net::SocketAddr;
@@ -12,6 +13,7 @@ use selvage_cluster_tests::lab::numbered::{
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{Process, SOON, Settings, http, ports, until, until_ok};
 use selvage_cluster_tests::target::target_dir;
+use serde_json::Value;
 use tempfile::TempDir;
 
 use crate::product::site::Api;
@@ -24,6 +26,9 @@ const PUSH_KEY: &str = "a-destination-key-of-an-earlier-release";
 
 /// The other server of the stored rules. Its address is part of the data, and outside the range of `ports::host`.
 const PARTNER: &str = "127.3.0.1:19350";
+
+/// A backup of the data folder. Releases from 0.4.0 on write it.
+const BACKUP: &str = "backup.tar";
 
 /// One server, whose data folder is `selvage-data` in its working folder.
 struct Server {
@@ -63,6 +68,11 @@ impl Server {
             .args(line.split(' '))
             .current_dir(self.folder.path());
         Process::spawn(line, &command).wait(SOON).well(line).stdout
+    }
+
+    /// A viewer's request.
+    fn get(&self, target: &str) -> http::Response {
+        http::Request::new("GET", target).send(self.rtmp).unwrap()
     }
 
     #[track_caller]
@@ -121,7 +131,11 @@ fn write_data(launch: Launch, written: &Path) {
     ));
     std::fs::create_dir_all(written).unwrap();
     channel::write(&server, written);
+    broadcasts::write(&server, written);
+    server.admin(&format!("backup {}", written.join(BACKUP).display()));
+    broadcasts::import_long(&server);
     let folder = server.stop();
+    broadcasts::pack_long(folder.path(), written);
     copy(
         &folder.path().join("selvage-data"),
         &written.join("selvage-data"),
@@ -134,6 +148,11 @@ fn write_data(launch: Launch, written: &Path) {
 fn opens_whole(written: &Path) {
     let folder = tempfile::tempdir().unwrap();
     copy(written, folder.path()).unwrap();
+    let has_backup = !written.ends_with("0.3.0");
+    let has_broadcasts = has_backup && !written.ends_with("0.4.0");
+    if has_broadcasts {
+        broadcasts::unpack_long(folder.path());
+    }
     let read = |folder: &Path, name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
     // The first start may migrate the folder, and the second one must find the result.
     let folder = Server::start(Launch::default(), folder).stop();
@@ -149,8 +168,18 @@ fn opens_whole(written: &Path) {
     assert_eq!(server.run(&format!("so get {url} board slot")), "42\n");
     server.run(&format!("so set --persistent {url} board slot=43"));
 
-    if !written.ends_with("0.3.0") {
-        channel::check(&server, written);
+    if has_backup {
+        let restored = restore(&server, written);
+        for server in [&server, &restored] {
+            channel::check(server, written);
+            if has_broadcasts {
+                broadcasts::check(server, written);
+            }
+        }
+    }
+    if has_broadcasts {
+        broadcasts::check_long(&server);
+        broadcasts::check_labels(written);
     }
 
     let _partner = partner();
@@ -168,6 +197,31 @@ fn opens_whole(written: &Path) {
     assert_eq!(encoder.finish(), End::Finished);
     let all = [recorded(), encoder.frames()].concat();
     until_ok(SOON, || has_frames(server.rtmp, "main", &all));
+}
+
+/// Starts another server from the backup in `written`.
+fn restore(server: &Server, written: &Path) -> Server {
+    let folder = tempfile::tempdir().unwrap();
+    let (backup, data) = (written.join(BACKUP), folder.path().join("selvage-data"));
+    server.run(&format!(
+        "restore {} --data {}",
+        backup.display(),
+        data.display()
+    ));
+    Server::start(Launch::default(), folder)
+}
+
+/// Checks that `now` has every field of `then`, with the same value.
+fn contains(now: &Value, then: &Value, path: &str) -> Result<(), String> {
+    match (now, then) {
+        (Value::Object(_), Value::Object(then)) => (then.iter())
+            .try_for_each(|(key, then)| contains(&now[key], then, &format!("{path}/{key}"))),
+        (Value::Array(now), Value::Array(then)) if now.len() == then.len() => {
+            (now.iter().zip(then)).try_for_each(|(now, then)| contains(now, then, path))
+        }
+        _ if now == then => Ok(()),
+        _ => Err(format!("{path} is {now}, and was {then}")),
+    }
 }
 
 /// The server at [`PARTNER`]. It records `live/*`, and asks for no keys.
@@ -200,24 +254,6 @@ fn a_folder_that_the_previous_release_serves_and_the_stored_ones_open_whole() {
     for folder in stored {
         opens_whole(&folder);
     }
-}
-
-/// The previous release would play a channel to everybody that has become private since.
-#[test]
-fn the_previous_release_refuses_a_migrated_folder_and_leaves_it_whole() {
-    let server = Server::start(Launch::earlier(), tempfile::tempdir().unwrap());
-    server.admin("channel list");
-    let server = Server::start(Launch::default(), server.stop());
-    server.admin("channel set main --private");
-    let folder = server.stop();
-    let refused = serve(&Launch::earlier(), folder.path()).wait(SOON);
-    assert!(
-        refused.stderr.contains("the saved state cannot be read"),
-        "{}",
-        refused.stderr
-    );
-    let server = Server::start(Launch::default(), folder);
-    assert_eq!(server.api().must("GET /channels/main")["private"], true);
 }
 
 #[test]

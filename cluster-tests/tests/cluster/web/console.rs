@@ -1,4 +1,4 @@
-//! The console in a browser: what is live in the cluster, players, cameras, chats, and origins that are killed.
+//! The console in a browser: what is live in the cluster, players, cameras, and origins that are killed.
 
 use std::time::Duration;
 
@@ -82,35 +82,6 @@ mod needs_system {
     use super::*;
 
     #[test]
-    fn the_chat_of_one_server_asks_for_the_key_that_writing_needs() {
-        let folder = tempfile::tempdir().unwrap();
-        let server = crate::product::serve::Server::start(folder.path());
-        let issued = server
-            .api
-            .must(r#"POST /keys {"name": "chat", "may": ["write"], "on": "chat"}"#);
-        let script = r#"
-            const pages = [];
-            for (const key of ["", "SECRET"]) {
-                const visitor = await browser.newPage();
-                await visitor.goto("http://ONE/selvage/chat");
-                await sees(visitor, "Writing needs a key");
-                await visitor.getByLabel("Your name").fill("Amy");
-                await visitor.getByLabel("Key").fill(key);
-                await visitor.keyboard.press("Enter");
-                await sees(visitor, "Connected to ONE.");
-                pages.push(visitor);
-            }
-            const [reader, writer] = pages;
-            await writer.getByLabel("Message", { exact: true }).fill("Good evening");
-            await writer.keyboard.press("Enter");
-            await sees(reader, "Good evening");
-            console.log(await reader.getByLabel("Message", { exact: true }).isVisible());"#;
-        let script = script.replace("SECRET", issued["key"].as_str().unwrap());
-        let said = browse_at([server.rtmp; 2], &script).wait(PAGES);
-        assert_eq!(said.well("the pages").stdout.trim(), "false");
-    }
-
-    #[test]
     fn visitors_see_the_streams_of_all_edges_that_they_may_play() {
         let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
         let config = r#"
@@ -169,7 +140,7 @@ mod needs_system {
     }
 
     #[test]
-    fn tabs_of_two_edges_race_chat_and_show_a_camera() {
+    fn tabs_of_two_edges_race_and_show_a_camera() {
         let (_dev, edges) = dev_at_localhost(Libraries::Absent);
         let script = r##"
             const context = await browser.newContext();
@@ -199,26 +170,6 @@ mod needs_system {
             for (const tab of tabs) await tab.getByLabel("Race").uncheck();
             while (new Set(await winners()).size > 1) await tabs[0].waitForTimeout(100);
             await Promise.all(tabs.map((tab) => tab.close()));
-
-            const names = ["<b>Amy</b>", "\u202eBob " + "x".repeat(190)];
-            const chats = [];
-            for (const [index, edge] of ["ONE", "OTHER"].entries()) {
-                const page = await context.newPage();
-                await page.goto(`http://${edge}/selvage/chat`);
-                await page.getByLabel("Your name").fill(names[index]);
-                await page.getByLabel("Room").fill("a/b? <i>");
-                await page.keyboard.press("Enter");
-                await sees(page, `Connected to ${edge}.`);
-                await page.getByLabel("Message", { exact: true }).fill(`<script>alert(${index})</script>`);
-                await page.keyboard.press("Enter");
-                chats.push(page);
-            }
-            for (const page of chats) {
-                await sees(page, "<script>alert(0)</script>");
-                await sees(page, "<script>alert(1)</script>");
-                await sees(page, names[0]);
-                await sees(page, names[1].replace("\u202e", "\ufffd"));
-            }
 
             const camera = await context.newPage();
             await camera.goto("http://ONE/selvage/publish");

@@ -41,11 +41,10 @@ async function joinTwo() {
   return [amy, await join(new NetConnection(), urlsOf("chat").find((url) => url !== amy.connection.uri))];
 }
 
-/** Uses only what release 0.3.0 has. */
+/** Updates, refused writes and messages, across the loss of an edge. */
 async function useReleased(amy, bob) {
   await Promise.all([amy, bob].flatMap(({ room }) => range(10).map(() => room.update("clicks", (count = 0) => count + 1))));
   for (const [at, { room }] of [amy, bob].entries()) {
-    // An edge of 0.4.0 may refuse the value after it has answered the batch, and `sync` then lacks the status.
     const refused = new Promise((resolve) => room.addEventListener("netStatus", ({ info }) => info.level === "error" && resolve(info.code)));
     room.setProperty("large", "x".repeat(70_000));
     room.setProperty(`own${at}`, [at]);

@@ -113,7 +113,7 @@ mod needs_system {
     #[test]
     fn the_client_of_the_previous_release_works_beside_the_current_one() {
         let (release, folder) = (Release::previous(), tempfile::tempdir().unwrap());
-        let served = release.file("edge/src/http/client.rs");
+        let served = release.file("edge/http/src/client.rs");
         let quoted = served.split('"');
         for name in quoted.filter(|text| Path::new(text).extension() == Some("js".as_ref())) {
             let text = release.file(&format!("client/web/src/{name}"));

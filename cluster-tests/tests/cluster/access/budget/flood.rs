@@ -106,7 +106,6 @@ fn row(route: Route, site: &Site) -> Ask {
             |n| format!("/selvage/chat/live/{}", live(n)),
             serde_json::json!({"do": "say", "browser": "b".repeat(128), "name": "Flood", "text": "€".repeat(300)}).to_string(),
         ),
-        Route::Air => get(|n| format!("/selvage/air/live/{}?key={n}", live(n))),
         Route::ChannelPoster => get(|n| format!("/selvage/poster/live/big?v={n}")),
         Route::RecordingPlaylist => get(|n| {
             format!(

@@ -51,7 +51,6 @@ pub(crate) enum Route {
     ConsoleData,
     ChannelTexts,
     ChannelPoster,
-    Air,
     Status,
     ChatReading,
     ChatWriting,
@@ -123,7 +122,6 @@ impl Route {
             Self::ConsoleData,
             Self::ChannelTexts,
             Self::ChannelPoster,
-            Self::Air,
             Self::Status,
             Self::ChatReading,
             Self::ChatWriting,
@@ -166,7 +164,6 @@ impl Route {
             Self::ChannelTexts => &["/selvage/channel/{*path}"],
             Self::Status => &["/selvage/status/{*path}"],
             Self::ChatReading | Self::ChatWriting => &["/selvage/chat/{*path}"],
-            Self::Air => &["/selvage/air/{*path}"],
             Self::ChannelPoster => &["/selvage/poster/{*path}"],
             Self::RecordingPlaylist
             | Self::RecordingSegment
@@ -232,7 +229,6 @@ impl Route {
                 .body(br#"{"do":"hello","browser":"0123456789abcdef"}"#)
                 .send(edge.node.addr)
                 .and_then(|response| has_open_chat(response.into_success()?)),
-            Self::Air => fetch("/selvage/air/live/a"),
             Self::ChannelPoster => fetch("/selvage/poster/live/a"),
             Self::RecordingPlaylist => fetch("/recordings/live/rec/index.m3u8"),
             Self::RecordingSegment => fetch(&stage.newest("/recordings/live/rec/index.m3u8")),
@@ -302,7 +298,6 @@ impl Route {
             | Self::ConsoleData
             | Self::ChannelTexts
             | Self::ChannelPoster
-            | Self::Air
             | Self::Status
             | Self::ChatReading
             | Self::ChatWriting

@@ -79,8 +79,7 @@ mod needs_system {
         const pages = await Promise.all(protocols.map(() => browser.newPage()));
         await Promise.all(protocols.map((protocol, index) => pages[index].goto(`${PAGE}?seat=${index}#${protocol}`)));
         const unanswered = await browser.newPage();
-        // An edge of 0.4.0 has no status.
-        await unanswered.route("**/selvage/status/**", (route) => route.fulfill({ status: 404 }));
+        await unanswered.route("**/selvage/status/**", (route) => route.fulfill({ status: 401 }));
         await unanswered.goto(`${PAGE}?seat=9#flv`);
         await unanswered.waitForFunction(() => document.querySelector("video").currentTime > 0);
         for (const [said, shown, hidden] of [["live", "#live", "#not-live"], ["covered", "#not-live", "#live"], ["back", "#live", "#not-live"]]) {

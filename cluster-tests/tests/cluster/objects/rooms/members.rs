@@ -141,24 +141,6 @@ fn readers_that_come_first_get_everything_and_leave_room_for_writers() {
 }
 
 #[test]
-fn an_origin_of_the_earlier_release_gets_no_request_that_it_lacks() {
-    let (addrs, launches) = (ports::free(2), [Launch::default(), Launch::earlier()]);
-    let origins = [0, 1].map(|it| Node::founding_as(&launches[it], it, &addrs, &[]));
-    let file = Settings::new("[[access.allow]]\nmay = ['write']\nkey = 'team'\n");
-    let edge = Node::edge(0, &addrs, &file.args());
-    for node in origins.iter().chain([&edge]) {
-        until("every node is ready", SOON, || node.is_ready());
-    }
-    let mut reader = Guest::plain(edge.addr, "show");
-    let mut amy = Guest::plain(edge.addr, "show?key=team");
-    assert_eq!(amy.append("chat", 1, 9), Ok(number(1)));
-    let removal = amy.operate("remove", &[Amf::text("chat"), number(1)]);
-    assert_eq!(removal, refused("Unsupported"));
-    assert_eq!(amy.append("chat", 2, 9), Ok(number(2)));
-    reader.until(|it| it.slot("chat") == Some(&Amf::Array(vec![number(1), number(2)])));
-}
-
-#[test]
 fn a_writer_removes_lines_once_while_others_append() {
     let rules = "[[access.allow]]\nmay = ['append']\nkeep = 200\n";
     let (cluster, _files) = with_tokens(2, "'write'", rules);

@@ -4,28 +4,21 @@
 
 use std::path::Path;
 
-use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{Encoder, End, describe, frames_in, record};
-use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{SOON, Viewer, until, until_ok};
 use serde_json::{Value, json};
 
-use super::{Server, VIEWER_KEY};
+use super::{Server, VIEWER_KEY, contains};
 use crate::channels::poster_file;
 
 /// The file with the channel's secrets, and with what the writing release has shown.
 const NOTES: &str = "channel.json";
 
-/// A backup of the data folder.
-const BACKUP: &str = "backup.tar";
-
+/// Release 0.4.0 has recorded this rendition. Later releases record none of a channel.
 pub(super) const SETTINGS: &str =
     "[[renditions]]\nname = 'published'\nstreams = 'live/play'\nsuffixes = ['_360p']\n";
 
-/// The key that publishes the rendition.
-const RENDITION_KEY: &str = "a-rendition-key-of-an-earlier-release";
-
-/// Fills the channel, and puts [`NOTES`] and [`BACKUP`] into `written`.
+/// Fills the channel, and puts [`NOTES`] into `written`.
 pub(super) fn write(server: &Server, written: &Path) {
     let api = server.api();
     let channel = api.must(
@@ -45,17 +38,14 @@ pub(super) fn write(server: &Server, written: &Path) {
     let rehearsal = rehearse(server, &notes);
     record(server.rtmp, key, "append", 12);
     record(server.rtmp, key, "append", 13);
-    server.write("rendition.key", RENDITION_KEY);
-    server.admin("key new rendition --may publish --on live --key-file rendition.key");
-    let rendition = format!("play_360p?key={RENDITION_KEY}");
-    record(server.rtmp, &rendition, "append", 14);
-    let sessions = api.until("/recordings/live/play", |it| {
-        it["recording"] == false && it["sessions"][1]["publishes"][1].is_u64()
+    let listed = api.until("/broadcasts?stream=live/play", |listed| {
+        listed["broadcasts"][0]["recording"]["seconds"] == 6
+            && listed["broadcasts"][1]["id"] == rehearsal
     });
-    let performance = &sessions["sessions"][1]["id"];
-    api.until("/recordings/live/play_360p", |it| it["recording"] == false);
-    server.admin(&format!("record hide live/play {rehearsal}"));
-    server.admin(&format!("record name live/play {performance} Premiere"));
+    let performance = &listed["broadcasts"][0]["id"];
+    server.admin(&format!("broadcast end play {performance}"));
+    server.admin(&format!("broadcast visibility play {rehearsal} hidden"));
+    server.admin(&format!("broadcast name play {performance} Premiere"));
     notes["sessions"] = json!({"hidden": rehearsal, "named": performance});
 
     api.must(r#"POST /channels/play/fallback {"stream":"live/main"}"#);
@@ -72,7 +62,7 @@ pub(super) fn write(server: &Server, written: &Path) {
         ("/sessions/1/title", json!("Premiere")),
         ("/audience/peak", json!(1)),
         ("/chat", json!(["Bravo", "Encore"])),
-        ("/statuses/link", json!([200, 200, 200, 404])),
+        ("/statuses/link", json!([200, 404, 200, 404])),
         ("/statuses/revoked", json!([403, 403, 403, 403])),
         ("/statuses/stranger", json!([403, 403, 403, 403])),
     ] {
@@ -80,46 +70,42 @@ pub(super) fn write(server: &Server, written: &Path) {
     }
     notes["shown"] = shown;
     std::fs::write(written.join(NOTES), format!("{notes:#}\n")).unwrap();
-    server.admin(&format!("backup {}", written.join(BACKUP).display()));
 }
 
-/// Records a session with one viewer, ends it, and returns its ID.
+/// Records a broadcast with one viewer, ends it, and returns its ID.
 fn rehearse(server: &Server, notes: &Value) -> Value {
     let (api, [key, link]) = (server.api(), ["key", "link"].map(|it| text(&notes[it])));
     let encoder = Encoder::start(server.rtmp, key, "live", 11);
     let _viewer = Viewer::play(server.rtmp, "live", &format!("play?key={link}"));
     api.until("/audience/latest?stream=live/play", |it| it["peak"] == 1);
-    let listed = api.until("/recordings/live/play", |it| {
-        it["sessions"][0]["id"].is_u64()
-    });
-    server.admin("record end live/play");
+    encoder.go_on(10);
     assert_eq!(encoder.finish(), End::Finished);
-    listed["sessions"][0]["id"].clone()
+    let latest = api.until("/broadcasts/latest?stream=live/play", |latest| {
+        latest["state"] == "waiting" && latest["recording"].is_object()
+    });
+    server.admin("broadcast end play latest");
+    latest["id"].clone()
 }
 
-/// Checks a server that runs on a copy of `written`, and a server that is restored from the backup.
+/// Checks a server that has the data of `written`.
 pub(super) fn check(server: &Server, written: &Path) {
     let notes = std::fs::read_to_string(written.join(NOTES)).unwrap();
-    let notes: Value = serde_json::from_str(&notes).unwrap();
-    let folder = tempfile::tempdir().unwrap();
-    let (backup, data) = (written.join(BACKUP), folder.path().join("selvage-data"));
-    server.run(&format!(
-        "restore {} --data {}",
-        backup.display(),
-        data.display()
-    ));
-    let restored = Server::start(Launch::default(), folder);
-    for server in [server, &restored] {
-        until_ok(SOON, || {
-            contains(&observe(server, &notes), &notes["shown"], "")
-        });
-        let _encoder = Encoder::start(server.rtmp, text(&notes["key"]), "live", 15);
-        let name = format!("play?key={}", text(&notes["link"]));
-        let viewer = Viewer::play(server.rtmp, "live", &name);
-        until("the key and the link still work", SOON, || {
-            viewer.count() > 0
-        });
+    let mut notes: Value = serde_json::from_str(&notes).unwrap();
+    // The notes of 0.4.0 have two fields that the API no longer shows.
+    let shown = &mut notes["shown"];
+    shown["audience"].as_object_mut().unwrap().remove("id");
+    for session in shown["sessions"].as_array_mut().unwrap() {
+        session.as_object_mut().unwrap().remove("publishes");
     }
+    until_ok(SOON, || {
+        contains(&observe(server, &notes), &notes["shown"], "")
+    });
+    let _encoder = Encoder::start(server.rtmp, text(&notes["key"]), "live", 15);
+    let name = format!("play?key={}", text(&notes["link"]));
+    let viewer = Viewer::play(server.rtmp, "live", &name);
+    until("the key and the link still work", SOON, || {
+        viewer.count() > 0
+    });
 }
 
 /// What operators and viewers get, without the fields that change with time.
@@ -127,8 +113,7 @@ fn observe(server: &Server, notes: &Value) -> Value {
     let api = server.api();
     let get = |path: &str, key: &str| {
         let separator = if path.contains('?') { '&' } else { '?' };
-        let request = Request::new("GET", &format!("{path}{separator}key={key}"));
-        request.send(server.rtmp).unwrap()
+        server.get(&format!("{path}{separator}key={key}"))
     };
     let session = |name| {
         format!(
@@ -162,12 +147,21 @@ fn observe(server: &Server, notes: &Value) -> Value {
     let fallback = rules.find(|it| it["name"] == "play.fallback");
     channel["fallback"] = json!(fallback.map(|it| [&it["kind"], &it["streams"], &it["target"]]));
     let audience = api.ask("GET /audience?stream=live/play").1;
-    let audience = &audience["broadcasts"][0];
+    let audiences = audience["broadcasts"].as_array().into_iter().flatten();
+    let peak = audiences.filter_map(|one| one["peak"].as_u64()).max();
+    let listed = api.ask("GET /broadcasts?stream=live/play").1;
+    let sessions = listed["broadcasts"].as_array().into_iter().flatten().rev();
+    let sessions = sessions.map(|one| {
+        json!({
+            "id": one["id"], "title": one["title"], "began": one["began"], "hidden": one["visibility"] == "hidden",
+            "seconds": one["recording"]["seconds"], "bytes": one["recording"]["bytes"],
+        })
+    });
     let chat = server.run(&format!("so get {} room chat", chat_url(server)));
     json!({
         "channel": channel,
-        "sessions": api.ask("GET /recordings/live/play").1["sessions"],
-        "audience": {"id": audience["id"], "peak": audience["peak"]},
+        "sessions": Value::from_iter(sessions),
+        "audience": {"peak": peak},
         "chat": serde_json::from_str::<Value>(&chat).unwrap(),
         "is_poster_whole": poster.body == std::fs::read(poster_file("png")).unwrap(),
         "frames": [describe(&frames_in(&named.body)), describe(&frames_in(&rendition.body))],
@@ -177,19 +171,6 @@ fn observe(server: &Server, notes: &Value) -> Value {
             "stranger": statuses(""),
         },
     })
-}
-
-/// Checks that `now` has every field of `then`, with the same value.
-fn contains(now: &Value, then: &Value, path: &str) -> Result<(), String> {
-    match (now, then) {
-        (Value::Object(_), Value::Object(then)) => (then.iter())
-            .try_for_each(|(key, then)| contains(&now[key], then, &format!("{path}/{key}"))),
-        (Value::Array(now), Value::Array(then)) if now.len() == then.len() => {
-            (now.iter().zip(then)).try_for_each(|(now, then)| contains(now, then, path))
-        }
-        _ if now == then => Ok(()),
-        _ => Err(format!("{path} is {now}, and was {then}")),
-    }
 }
 
 fn chat_url(server: &Server) -> String {

@@ -1,0 +1,235 @@
+//! What releases from 0.5.0 on store: the broadcasts of the public channel `choir` with their labels and a chat, the durable state of a
+//! script, and a recording that is long enough for an index.
+
+use std::fs;
+use std::path::Path;
+
+use selvage_cluster_tests::lab::field::copy;
+use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::numbered::{
+    FrameId, Manual, RATE, SHORT, describe, flv, frames_in,
+};
+use selvage_cluster_tests::lab::peer::program;
+use selvage_cluster_tests::lab::process::Launch;
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_costly, until_ok};
+use serde_json::{Value, json};
+
+use super::{Server, contains};
+
+/// The file with the channel's link, and with what the writing release has shown.
+const NOTES: &str = "broadcasts.json";
+
+const SCRIPT: &str =
+    "Client.prototype.keep = function (value) { application.durable.value = value; };
+Client.prototype.kept = function () { return application.durable.value; };";
+
+/// The session that is recorded while the channel is private.
+const LABELLED_PRIVATE: u32 = 26;
+
+/// The session of the long recording. Each of its segments has one key frame.
+const LONG: u32 = 27;
+const LONG_SEGMENTS: u32 = 2_010;
+const SEGMENT_MS: u32 = 6_000;
+
+/// The archive with the segments of the long recording, which are too many files for a repository.
+const LONG_ARCHIVE: &str = "long.tar.gz";
+
+/// Fills the channel and the script, and puts [`NOTES`] into `written`.
+pub(super) fn write(server: &Server, written: &Path) {
+    let api = server.api();
+    let channel =
+        api.must(r#"POST /channels {"name":"choir","record":true,"chat":true,"low_latency":true}"#);
+    let key = channel["key"].as_str().unwrap();
+    let [link, moderator] = ["{}", r#"{"moderator":true}"#]
+        .map(|body| api.must(&format!("POST /channels/choir/links {body}"))["key"].take());
+    let named = broadcast(server, key, 21, || {
+        chat(server, moderator.as_str().unwrap())
+    });
+    server.admin(&format!("broadcast name choir {named} Easter"));
+    for (session, change) in [
+        (22, "visibility choir ID hidden"),
+        (23, "visibility choir ID private"),
+        (24, "trim choir ID --from 1 --to 2"),
+        (25, "delete choir ID"),
+    ] {
+        let id = broadcast(server, key, session, || {}).to_string();
+        server.admin(&format!("broadcast {}", change.replace("ID", &id)));
+    }
+    api.must(r#"POST /channels/choir {"private":true}"#);
+    broadcast(server, key, LABELLED_PRIVATE, || {});
+    api.must(r#"POST /channels/choir {"private":false}"#);
+
+    api.must(&format!(
+        "POST /apps/notes/deploy {}",
+        json!({"files": {"main.asc": SCRIPT}})
+    ));
+    server.run(&format!("call rtmp://{}/notes keep 7", server.rtmp));
+
+    let mut notes = json!({"link": link, "named": named});
+    let wanted = json!({
+        "broadcasts": [
+            {"visibility": "private"}, {"trim": {"from_ms": 1_000, "to_ms": 2_000}}, {"visibility": "private"},
+            {"visibility": "hidden"}, {"title": "Easter"},
+        ],
+        "frames": {
+            "stranger": "session 21: 0..30, session 24: 10..20",
+            "link": "session 21: 0..30, session 23: 0..30, session 24: 10..20, session 26: 0..30",
+        },
+        "chat": {"lines": [{"text": "Bravo"}], "polls": [{"question": "More?"}]},
+        "durable": "7\n",
+    });
+    notes["shown"] = until_ok(SOON, || {
+        let shown = observe(server, &notes);
+        contains(&shown, &wanted, "").map(|()| shown)
+    });
+    fs::write(written.join(NOTES), format!("{notes:#}\n")).unwrap();
+}
+
+/// Records one broadcast, ends it, and returns its ID.
+fn broadcast(server: &Server, key: &str, session: u32, while_on_air: impl FnOnce()) -> Value {
+    let (api, latest) = (server.api(), "/broadcasts/latest?stream=live/choir");
+    let mut encoder = Manual::publish(server.rtmp, key);
+    encoder.send(session, 0..SHORT);
+    api.until(latest, |latest| latest["state"] == "on_air");
+    while_on_air();
+    encoder.finish();
+    let mut recorded = api.until(latest, |latest| {
+        latest["state"] == "waiting" && latest["recording"]["seconds"] == 3
+    });
+    server.admin("broadcast end choir latest");
+    recorded["id"].take()
+}
+
+/// Writes a line, and starts a poll.
+fn chat(server: &Server, moderator: &str) {
+    let target = format!("/selvage/chat/live/choir?key={moderator}");
+    until("the chat is open", SOON, || {
+        server.get(&target).text().contains(r#""is_open":true"#)
+    });
+    for mut command in [
+        json!({"do": "say", "name": "Amy", "text": "Bravo"}),
+        json!({"do": "start_poll", "question": "More?", "options": ["Yes", "No"]}),
+    ] {
+        command["browser"] = json!("the-only-browser");
+        let request = Request::new("POST", &target).body(command.to_string().as_bytes());
+        request.send(server.rtmp).unwrap().into_success().unwrap();
+    }
+}
+
+/// What operators, viewers and the script's clients get.
+fn observe(server: &Server, notes: &Value) -> Value {
+    let api = server.api();
+    let frames = |key: &str| {
+        describe(&frames_in(
+            &server
+                .get(&format!("/recordings/live/choir.flv?key={key}"))
+                .body,
+        ))
+    };
+    let channel = api.ask("GET /channels/choir").1;
+    let fields = ["private", "record", "chat", "low_latency", "links"];
+    json!({
+        "channel": Value::from_iter(fields.map(|field| (field, channel[field].clone()))),
+        "broadcasts": api.ask("GET /broadcasts?stream=live/choir").1["broadcasts"],
+        "frames": {"stranger": frames(""), "link": frames(notes["link"].as_str().unwrap())},
+        "chat": api.ask(&format!("GET /broadcasts/{}/chat?stream=live/choir", notes["named"])).1,
+        "durable": server.run(&format!("call rtmp://{}/notes kept", server.rtmp)),
+    })
+}
+
+/// Checks a server that has the data of `written`.
+pub(super) fn check(server: &Server, written: &Path) {
+    let notes: Value = serde_json::from_slice(&fs::read(written.join(NOTES)).unwrap()).unwrap();
+    until_ok(SOON, || {
+        contains(&observe(server, &notes), &notes["shown"], "")
+    });
+}
+
+/// Checks that the names of its segments keep a private broadcast closed when the Raft log is lost.
+pub(super) fn check_labels(written: &Path) {
+    let (folder, recordings) = (
+        tempfile::tempdir().unwrap(),
+        "selvage-data/origin-0/recordings",
+    );
+    copy(&written.join(recordings), &folder.path().join(recordings)).unwrap();
+    let server = Server::start(Launch::default(), folder);
+    let listed = server
+        .api()
+        .until("/broadcasts?stream=live/choir", |listed| {
+            listed["broadcasts"][4].is_object()
+        });
+    assert_eq!(listed["broadcasts"][0]["visibility"], "private", "{listed}");
+    let shown = frames_in(&server.get("/recordings/live/choir.flv").body);
+    assert!(
+        shown.iter().all(|frame| frame.session != LABELLED_PRIVATE),
+        "{}",
+        describe(&shown)
+    );
+}
+
+/// Imports `vod/long`, and waits for its index.
+pub(super) fn import_long(server: &Server) {
+    let all = flv(LONG, LONG_SEGMENTS * RATE);
+    let (header, mut rest) = all.split_at(13);
+    let tags = std::iter::from_fn(|| {
+        let length = u32::from_be_bytes(*rest.first_chunk()?) & 0xff_ffff;
+        rest.split_off(..11 + length as usize + 4)
+    });
+    let mut file = header.to_vec();
+    // The first of these tags is the configuration.
+    for (index, tag) in (0_u32..).zip(tags.filter(|tag| tag[11] == 0x17)) {
+        let time = (index.saturating_sub(1) * SEGMENT_MS)
+            .rotate_left(8)
+            .to_be_bytes();
+        file.extend([&tag[..4], &time, &tag[8..]].concat());
+    }
+    fs::write(server.folder.path().join("long.flv"), file).unwrap();
+    let mut import = server.launch.command();
+    import.args([
+        "record",
+        "import",
+        "long.flv",
+        "vod/long",
+        "--admin",
+        &server.admin,
+    ]);
+    Process::spawn("import", import.current_dir(&server.folder))
+        .wait(PLAYER * 3)
+        .well("import");
+    check_long(server);
+    let indexes = server
+        .folder
+        .path()
+        .join("selvage-data/origin-0/recordings/.selvage/indexes");
+    until("the recording has an index", PLAYER, || {
+        let mut all = fs::read_dir(&indexes).into_iter().flatten().flatten();
+        all.any(|index| index.path().join(recording::index::HEAD).exists())
+    });
+}
+
+pub(super) fn check_long(server: &Server) {
+    let numbers = (0..LONG_SEGMENTS).map(|segment| segment * RATE);
+    let all = Vec::from_iter(numbers.map(|number| FrameId {
+        session: LONG,
+        number,
+    }));
+    until_costly("the long recording is whole", PLAYER, || {
+        (frames_in(&server.get("/recordings/vod/long.flv").body) == all).then_some(())
+    });
+}
+
+/// Moves the segments of the long recording from the server's working folder into an archive in `written`.
+pub(super) fn pack_long(folder: &Path, written: &Path) {
+    let mut tar = program("tar", "tar");
+    tar.args(["--remove-files", "-czf"])
+        .arg(written.join(LONG_ARCHIVE));
+    tar.arg("selvage-data/origin-0/recordings/vod")
+        .current_dir(folder);
+    Process::spawn("tar", &tar).wait(SOON).well("tar");
+}
+
+pub(super) fn unpack_long(folder: &Path) {
+    let mut tar = program("tar", "tar");
+    tar.args(["-xzf", LONG_ARCHIVE]).current_dir(folder);
+    Process::spawn("tar", &tar).wait(SOON).well("tar");
+}
