@@ -1,11 +1,11 @@
 //! `selvage broadcast`: the stored broadcasts of a channel or a recorded stream.
 
+use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use api::input::{
-    BroadcastChange, BroadcastId, Choice, NoFields, Number, PageQuery, SessionQuery, StreamQuery,
-    TrimChange,
+    BroadcastChange, BroadcastId, Choice, NoFields, Number, PageQuery, StreamQuery, TrimChange,
 };
 use api::response::{Chat, StoredBroadcast};
 use api::{Route, Words, routes};
@@ -17,7 +17,6 @@ use serde_json::json;
 
 use crate::operate::{Admin, Answer, Listed};
 use crate::progress::clock;
-use crate::record::sessions::time;
 use cli_exit::{self as exit, Failure};
 
 /// A change waits for all edges, and a deletion for the stores of recordings.
@@ -46,6 +45,11 @@ pub(crate) enum Command {
     },
     /// End a broadcast: disconnect its encoder, and let the next publish begin another one.
     End(Named),
+    /// Stop recording a broadcast. It stays on air, and later broadcasts are recorded as before.
+    #[command(
+        after_help = "The stop also holds after a reconnect, for a backup encoder and after a restart."
+    )]
+    StopRecording(Named),
     /// Set the part of the recording that viewers get. Without flags, they get all of it again.
     Trim {
         #[command(flatten)]
@@ -66,7 +70,7 @@ pub(crate) enum Command {
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Stream {
     /// Channel, such as main, or stream, such as live/a.
-    #[arg(value_name = "CHANNEL")]
+    #[arg(value_name = "CHANNEL", value_parser = stream_path)]
     stream: String,
     #[command(flatten)]
     admin: Admin,
@@ -77,10 +81,8 @@ pub(crate) struct Named {
     #[command(flatten)]
     of: Stream,
     /// ID of the broadcast, or latest.
+    #[arg(value_parser = id)]
     id: BroadcastId,
-    /// If several broadcasts have this ID: when the wanted one began, in seconds since 1970.
-    #[arg(long, value_name = "SECONDS")]
-    began: Option<u64>,
 }
 
 /// Runs the command.
@@ -90,7 +92,11 @@ pub(crate) fn main(command: &Command) -> ExitCode {
 
 async fn run(command: &Command) -> Result<(), Failure> {
     let (broadcast, body) = match command {
-        Command::List(stream) => return stream.list().await,
+        Command::List(Stream { stream, admin }) => {
+            let all = list(stream, admin).await?;
+            let answer = json!({ "broadcasts": all.items, "silent": all.silent });
+            return admin.print(&answer, &listing(&all));
+        }
         Command::Show(it) => {
             return it
                 .show(|id, query| routes::GetStoredBroadcast { id, query })
@@ -100,6 +106,12 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let body = NoFields {};
             return it
                 .show(|id, query| routes::EndBroadcast { id, query, body })
+                .await;
+        }
+        Command::StopRecording(named) => {
+            let body = NoFields {};
+            return named
+                .show(|id, query| routes::StopRecording { id, query, body })
                 .await;
         }
         Command::Trim {
@@ -124,7 +136,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let answer = it
                 .ask(|id, query| routes::DeleteBroadcast { id, query })
                 .await?;
-            let text = format!("broadcast {} of {} is deleted\n", it.id, it.of.path());
+            let text = format!("broadcast {} of {} is deleted\n", it.id, it.of.stream);
             return it.of.admin.print(&answer.json, &text);
         }
         Command::Name { broadcast, title } => {
@@ -156,38 +168,35 @@ async fn run(command: &Command) -> Result<(), Failure> {
         .await
 }
 
-impl Stream {
-    fn path(&self) -> String {
-        match self.stream.contains('/') {
-            true => self.stream.clone(),
-            false => format!("live/{}", self.stream),
-        }
-    }
+/// The broadcasts of a stream, the newest first.
+pub(crate) async fn list(
+    stream: &str,
+    admin: &Admin,
+) -> Result<Listed<Answer<StoredBroadcast>>, Failure> {
+    let route = |after| routes::ListStoredBroadcasts {
+        query: (stream.into(), PageQuery::longest(after)),
+    };
+    let all = admin.all_pages(route, "broadcasts", |it| {
+        Listed::new(it.broadcasts, it.paging.next, it.silent)
+    });
+    all.await
+}
 
-    async fn list(&self) -> Result<(), Failure> {
-        let route = |after| routes::ListStoredBroadcasts {
-            query: (self.path().as_str().into(), PageQuery::longest(after)),
-        };
-        let all = self.admin.all_pages(route, "broadcasts", |it| {
-            Listed::new(it.broadcasts, it.paging.next, it.silent)
-        });
-        let all = all.await?;
-        let mut text = table(all.items.iter().map(|it| &it.typed));
-        for origin in &all.silent {
-            text += &format!("{origin} does not answer, and may have more\n");
-        }
-        let answer = json!({ "broadcasts": all.items, "silent": all.silent });
-        self.admin.print(&answer, &text)
+/// The table of a [`list`], with the origins that are missing from it.
+pub(crate) fn listing(all: &Listed<Answer<StoredBroadcast>>) -> String {
+    let mut text = table(all.items.iter().map(|it| &it.typed));
+    for origin in &all.silent {
+        text += &format!("{origin} does not answer, and may have more\n");
     }
+    text
 }
 
 impl Named {
     async fn ask<R: Route<Response: DeserializeOwned>>(
         &self,
-        route: impl FnOnce(BroadcastId, (StreamQuery, SessionQuery)) -> R,
+        route: impl FnOnce(BroadcastId, StreamQuery) -> R,
     ) -> Result<Answer<R::Response>, Failure> {
-        let began = self.began.map(Number);
-        let query = (self.of.path().as_str().into(), SessionQuery { began });
+        let query = self.of.stream.as_str().into();
         self.of
             .admin
             .ask_within(TIMEOUT, route(self.id, query))
@@ -196,7 +205,7 @@ impl Named {
 
     async fn show<R: Route<Response = StoredBroadcast>>(
         &self,
-        route: impl FnOnce(BroadcastId, (StreamQuery, SessionQuery)) -> R,
+        route: impl FnOnce(BroadcastId, StreamQuery) -> R,
     ) -> Result<(), Failure> {
         let answer = self.ask(route).await?;
         self.of.admin.print(&answer.json, &table([&answer.typed]))
@@ -206,7 +215,7 @@ impl Named {
 fn table<'a>(all: impl IntoIterator<Item = &'a StoredBroadcast>) -> String {
     let line = |[id, began, state, visibility, recording, title]: [&str; 6]| {
         let line = format!(
-            "{id:>13}  {began:<19}  {state:<8}  {visibility:<10}  {recording:<12}  {title}"
+            "{id:>14}  {began:<19}  {state:<8}  {visibility:<10}  {recording:<12}  {title}"
         );
         format!("{}\n", line.trim_end())
     };
@@ -273,6 +282,25 @@ fn transcript(chat: &Chat) -> String {
         true => format!("broadcast {} has no chat\n", chat.broadcast),
         false => text,
     }
+}
+
+/// Reads the name of a channel as the path of its stream.
+pub(crate) fn stream_path(text: &str) -> Result<String, Infallible> {
+    if text.contains('/') {
+        Ok(text.to_owned())
+    } else {
+        Ok(format!("live/{text}"))
+    }
+}
+
+pub(crate) fn id(text: &str) -> Result<BroadcastId, &'static str> {
+    let why = "expected latest, or an ID as `selvage broadcast list` shows it";
+    text.parse().map_err(|_| why)
+}
+
+/// Reads the value of `--from` or `--to`.
+pub(crate) fn time(text: &str) -> Result<u64, &'static str> {
+    recording::sessions::parse_time(text).ok_or("expected a time such as 90, 1:30 or 1:01:30.5")
 }
 
 fn visibility(text: &str) -> Result<Visibility, &'static str> {

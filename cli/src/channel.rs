@@ -1,5 +1,6 @@
 //! `selvage channel`: everything about one broadcast, through the admin API of any node.
 
+mod audience;
 mod parts;
 mod retention;
 mod show;
@@ -92,16 +93,7 @@ pub(crate) enum Command {
     /// Show an image, a file or another stream while the encoder is gone.
     #[command(subcommand)]
     Fallback(One<jobs::Fallback>),
-    /// List the recorded broadcasts. `selvage broadcast` names, hides, trims and deletes them.
-    Sessions(Named),
-    /// Show the peak, the hours watched and the viewers over time of its broadcasts.
-    Audience {
-        /// Name of the channel, such as main.
-        #[arg(id = "channel", value_name = "CHANNEL", value_parser = name)]
-        name: ChannelName,
-        #[command(flatten)]
-        options: crate::audience::Options,
-    },
+    Audience(audience::Flags),
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -313,12 +305,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
                 )
                 .await
         }
-        Command::Audience { name, options } => {
-            crate::audience::run(Some(&name.path()), options).await
-        }
-        Command::Sessions(Named { name, admin }) => {
-            crate::record::sessions::list(&name.path(), admin).await
-        }
+        Command::Audience(flags) => audience::run(flags).await,
     }
 }
 

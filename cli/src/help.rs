@@ -4,13 +4,15 @@ use std::fmt::Write as _;
 
 use clap::Command;
 
-const GROUPS: &[(&str, &[&str])] = &[
-    ("Run a server", &["serve", "init", "dev", "origin", "edge"]),
+pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
-        "Manage",
+        "Broadcast",
+        &["serve", "channel", "broadcast", "record", "doctor"],
+    ),
+    (
+        "Manage a server",
         &[
-            "channel", "doctor", "streams", "clients", "audience", "kick", "key", "record", "app",
-            "backup", "restore",
+            "init", "streams", "clients", "kick", "key", "app", "backup", "restore",
         ],
     ),
     (
@@ -18,25 +20,22 @@ const GROUPS: &[(&str, &[&str])] = &[
         &["push", "pull", "transcode", "fallback", "jobs"],
     ),
     (
-        "Operate a cluster",
-        &["nodes", "status", "cluster", "drain", "probe", "trace"],
+        "Run a cluster",
+        &[
+            "origin", "edge", "dev", "nodes", "status", "cluster", "drain", "probe", "trace",
+        ],
     ),
     (
         "Act as a client",
         &["publish", "play", "so", "call", "peer", "group"],
     ),
+    ("Tools", &["bench", "completions", "man"]),
 ];
 
-/// clap has no headings for commands. Those that no group names are listed as `Other`.
+/// clap has no headings for commands.
 pub(crate) fn grouped(command: Command) -> Command {
-    let shown = || command.get_subcommands().filter(|it| !it.is_hide_set());
-    let is_grouped = |name: &&str| GROUPS.iter().any(|(_, names)| names.contains(name));
-    let others: Vec<_> = shown()
-        .map(Command::get_name)
-        .filter(|it| !is_grouped(it))
-        .collect();
     let (mut text, style) = (String::new(), command.get_styles().get_header());
-    for (heading, names) in GROUPS.iter().copied().chain([("Other", &others[..])]) {
+    for (heading, names) in GROUPS {
         let _ = writeln!(text, "{style}{heading}:{style:#}");
         for found in names
             .iter()

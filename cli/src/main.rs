@@ -1,7 +1,6 @@
 //! The `selvage` command.
 
 mod app;
-mod audience;
 mod backup;
 mod broadcast;
 mod call;
@@ -69,7 +68,6 @@ enum Command {
     Streams(inspect::Flags),
     /// List publishers and viewers, with their IDs, addresses and key names.
     Clients(inspect::Clients),
-    Audience(audience::Flags),
     /// List the origins and edges, with their versions.
     Nodes(inspect::Flags),
     /// Run a whole cluster in one process, for trials.
@@ -155,7 +153,6 @@ fn main() -> ExitCode {
         Command::Broadcast(command) => broadcast::main(&command),
         Command::Streams(flags) => inspect::streams(&flags),
         Command::Clients(flags) => inspect::clients(&flags),
-        Command::Audience(flags) => audience::main(&flags),
         Command::Nodes(flags) => inspect::nodes(&flags),
         Command::Dev(flags) => dev::main(&flags),
         Command::Origin(flags) => origin::main(&flags, &keys::<edge::Config>()),
@@ -221,6 +218,23 @@ mod tests {
             .get_arguments()
             .any(|it| it.get_long() == Some("json"));
         Vec::from_iter((!has_json).then(|| name.to_owned()))
+    }
+
+    #[test]
+    fn every_command_is_in_one_group_of_the_help() {
+        let all = Arguments::command();
+        let shown = all
+            .get_subcommands()
+            .filter(|command| !command.is_hide_set());
+        let mut shown = Vec::from_iter(shown.map(clap::Command::get_name));
+        let mut grouped = help::GROUPS
+            .iter()
+            .flat_map(|(_, names)| names.iter().copied())
+            .collect::<Vec<_>>();
+        assert_eq!(grouped[..3], ["serve", "channel", "broadcast"]);
+        shown.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, shown);
     }
 
     #[test]

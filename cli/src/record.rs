@@ -2,23 +2,22 @@
 
 mod export;
 mod import;
-pub(crate) mod sessions;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use api::input::{LossesQuery, PageQuery, RecordSwitch, RecordingsQuery};
+use api::input::{BroadcastId, LossesQuery, NoFields, PageQuery, RecordSwitch, RecordingsQuery};
 use api::response::{RecordingState, RecordingSummary};
-use api::routes::{DeleteRecording, ForgetLosses, ListRecordings, Record};
-use recording::sessions::{Clip, Title};
+use api::routes::{DeleteRecording, ForgetLosses, IssueTicket, ListRecordings, Record};
+use recording::sessions::Clip;
 use serde_json::json;
 
-use self::sessions::{Named, Only};
+use crate::broadcast::{self, stream_path};
 use crate::operate::{Admin, Answer, Listed};
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
 
-/// Record streams; list, import, export and delete recordings; name and hide their broadcasts.
+/// Record streams; list, import, export and delete whole recordings.
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// List the recordings of all origins.
@@ -31,55 +30,17 @@ pub(crate) enum Command {
         A running stream is recorded from its next segment on. The newest command for a stream takes precedence over the \
         configuration.")]
     Start {
-        /// Stream, such as live/a. It need not be published yet.
+        /// Channel, such as main, or stream, such as live/a. It need not be published yet.
+        #[arg(value_parser = stream_path)]
         stream: String,
         #[command(flatten)]
         admin: Admin,
     },
     /// Stop recording a stream, even if its publisher asks for a recording. The existing recording stays.
     Stop {
-        /// Stream, such as live/a.
+        /// Channel, such as main, or stream, such as live/a.
+        #[arg(value_parser = stream_path)]
         stream: String,
-        #[command(flatten)]
-        admin: Admin,
-    },
-    /// End the broadcast that is being recorded. The stream stays live, and later broadcasts are recorded as before.
-    #[command(
-        after_help = "The stop also holds after a reconnect, for a backup encoder and after a restart."
-    )]
-    End {
-        /// Stream, such as live/a.
-        stream: String,
-        #[command(flatten)]
-        admin: Admin,
-    },
-    /// List the broadcasts of a recording.
-    Sessions {
-        /// Stream, such as live/a.
-        stream: String,
-        #[command(flatten)]
-        admin: Admin,
-    },
-    /// Give a broadcast a title.
-    Name {
-        #[command(flatten)]
-        session: Named,
-        /// One line of at most 200 characters. An empty text removes the title.
-        title: Title,
-        #[command(flatten)]
-        admin: Admin,
-    },
-    /// Hide a broadcast from viewers.
-    Hide {
-        #[command(flatten)]
-        session: Named,
-        #[command(flatten)]
-        admin: Admin,
-    },
-    /// Let viewers play a hidden broadcast again.
-    Unhide {
-        #[command(flatten)]
-        session: Named,
         #[command(flatten)]
         admin: Admin,
     },
@@ -87,7 +48,8 @@ pub(crate) enum Command {
     ///
     /// Anybody who has the path can use it, until the admin token is replaced.
     Ticket {
-        /// Stream, such as live/a.
+        /// Channel, such as main, or stream, such as live/a.
+        #[arg(value_parser = stream_path)]
         stream: String,
         #[command(flatten)]
         admin: Admin,
@@ -107,34 +69,35 @@ pub(crate) enum Command {
         If segments are missing, the command writes the rest and exits with 1. If MP4 needs several files, they are named `a.mp4`, \
         `a-2.mp4` and so on.")]
     Export {
-        /// Stream, such as live/a.
+        /// Channel, such as main, or stream, such as live/a.
+        #[arg(value_parser = stream_path)]
         stream: String,
         /// The file, whose name ends with .mp4 or .flv.
         file: PathBuf,
-        #[command(flatten)]
-        only: Only,
+        /// Only the broadcast with this ID, or the latest recorded one.
+        #[arg(long = "session", value_name = "ID|latest", value_parser = broadcast::id)]
+        broadcast: Option<BroadcastId>,
         /// Begin with the last key frame up to this time of the recording or broadcast, such as 90 or 1:30.
-        #[arg(long, value_name = "TIME", value_parser = sessions::time)]
+        #[arg(long, value_name = "TIME", value_parser = broadcast::time)]
         from: Option<u64>,
         /// End at this time.
-        #[arg(long, value_name = "TIME", value_parser = sessions::time)]
+        #[arg(long, value_name = "TIME", value_parser = broadcast::time)]
         to: Option<u64>,
         #[command(flatten)]
         admin: Admin,
     },
-    /// Delete a recording, or one of its broadcasts. If a recording is deleted while its stream is live, a new recording begins.
+    /// Delete the recordings of all broadcasts of a stream. If the stream is live, a new recording begins.
     Delete {
-        /// Stream, such as live/a.
+        /// Channel, such as main, or stream, such as live/a.
+        #[arg(value_parser = stream_path)]
         stream: String,
-        #[command(flatten)]
-        only: Only,
         #[command(flatten)]
         admin: Admin,
     },
     /// Accept that media which no store has is lost. This ends the problem `recording_missing`, and removes no file.
     Forget {
-        /// Stream, such as live/a.
-        #[arg(required_unless_present = "all")]
+        /// Channel, such as main, or stream, such as live/a.
+        #[arg(required_unless_present = "all", value_parser = stream_path)]
         stream: Option<String>,
         /// Accept the losses of all recordings.
         #[arg(long, conflicts_with = "stream")]
@@ -179,16 +142,11 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let answer = order(stream, false, admin).await?;
             admin.print(&answer.json, &format!("{stream} is recorded no longer\n"))
         }
-        Command::End { stream, admin } => sessions::end(stream, admin).await,
-        Command::Sessions { stream, admin } => sessions::list(stream, admin).await,
-        Command::Name {
-            session,
-            title,
-            admin,
-        } => session.set_title(title, admin).await,
-        Command::Hide { session, admin } => session.set_hidden(true, admin).await,
-        Command::Unhide { session, admin } => session.set_hidden(false, admin).await,
-        Command::Ticket { stream, admin } => sessions::ticket(stream, admin).await,
+        Command::Ticket { stream, admin } => {
+            let (query, body) = (stream.as_str().into(), NoFields {});
+            let answer = admin.ask(IssueTicket { query, body }).await?;
+            admin.print(&answer.json, &format!("{}\n", answer.page))
+        }
         Command::Import {
             file,
             stream,
@@ -197,25 +155,18 @@ async fn run(command: &Command) -> Result<(), Failure> {
         Command::Export {
             stream,
             file,
-            only,
+            broadcast,
             from,
             to,
             admin,
         } => {
             let part = export::Part {
-                session: only.of(stream),
+                broadcast: *broadcast,
                 clip: Clip::new(*from, *to),
             };
             export::export(stream, &part, file, admin).await
         }
-        Command::Delete {
-            stream,
-            only,
-            admin,
-        } => {
-            if let Some(session) = only.of(stream) {
-                return session.delete(admin).await;
-            }
+        Command::Delete { stream, admin } => {
             let answer = admin
                 .ask(DeleteRecording {
                     stream: stream.as_str().into(),

@@ -1,6 +1,6 @@
 // The pages of recordings.
 
-import { call, find, login, pathOf, remembered } from "./api.js";
+import { call, find, get, login, pathOf, remembered } from "./api.js";
 import { playerRoot, site } from "./site.js";
 import { trimmer } from "./trim.js";
 import { action, badge, button, card, date, duration, h, link, paged, row, scaled, show, table } from "./view.js";
@@ -8,14 +8,14 @@ import { action, badge, button, card, date, duration, h, link, paged, row, scale
 /** @typedef {import("./api.js").Json} Json */
 /** @typedef {import("./view.js").Page} Page */
 
-/** Sessions that are shown at first, and added by each press of "Show older". */
+/** Broadcasts that are shown at first, and added by each press of "Show older". */
 const SESSIONS_SHOWN = 100;
 
 /** A ticket lasts six hours. It is replaced early, so that a player that starts has time to finish. */
 const TICKET_USED_MS = 3600_000;
 
 /**
- * The query parameter with which an edge plays a stream's protected and hidden sessions. Readers get none.
+ * The query parameter with which an edge plays a stream's protected and hidden broadcasts. Readers get none.
  * @param {string} name
  */
 async function ticketFor(name) {
@@ -34,42 +34,59 @@ async function ticketFor(name) {
 }
 
 /**
- * A button that ends the session which is being recorded.
+ * A button that stops recording the broadcast which is on air.
  * @param {string} name
  */
 export function stopping(name, label = "Stop recording") {
-  return action(label, () => call("POST", `/sessions/stop?stream=${encodeURIComponent(name)}`));
+  return action(label, () => call("POST", `/broadcasts/latest/stop-recording?stream=${encodeURIComponent(name)}`));
 }
 
 /**
- * The buttons that change a session.
+ * The buttons that change a broadcast.
  * @param {string} name
- * @param {Json} session
+ * @param {Json} broadcast
  */
-function changing(name, session) {
-  const target = `/sessions/${session.id}?stream=${encodeURIComponent(name)}&began=${session.began}`;
+function changing(name, broadcast) {
+  const target = `/broadcasts/${broadcast.id}?stream=${encodeURIComponent(name)}`;
   const rename = () => {
-    const title = prompt("Title of the broadcast", session.title ?? "");
+    const title = prompt("Title of the broadcast", broadcast.title ?? "");
     return title !== null && call("POST", target, { title });
   };
+  const set = (/** @type {string} */ visibility) => () => call("POST", target, { visibility });
+  const named = `${broadcast.title ?? broadcast.id} of ${date(broadcast.began)}`;
   return [
     action("Name", rename),
-    session.private && !session.hidden && action("Open to all", () => call("POST", target.replace("/sessions/", "/broadcasts/"), { visibility: "public" }),
-      `Let viewers without a share link play ${session.title ?? session.id} of ${date(session.began)} whenever the channel is public?`),
-    action(session.hidden ? "Unhide" : "Hide", () => call("POST", target, { hidden: !session.hidden })),
-    action("Delete", () => call("DELETE", target), `Delete the broadcast ${session.title ?? session.id} of ${date(session.began)}? This cannot be undone.`),
+    broadcast.visibility === "private" && action("Open to all", set("public"), `Let viewers without a share link play ${named} whenever the channel is public?`),
+    broadcast.visibility === "hidden" ? action("Unhide", set(broadcast.unhidden_visibility ?? "private")) : action("Hide", set("hidden")),
+    action("Delete", () => call("DELETE", target), `Delete the broadcast ${named}? This cannot be undone.`),
   ];
 }
 
 /**
- * A form that downloads a session from one time to another.
- * @param {Json} session
- * @param {(format: string) => string} url The URL of the whole session's file.
+ * The broadcasts that have a recording, the newest first: more than `count` of them, or all.
+ * @param {string} name
+ * @param {number} count
  */
-function partForm(session, url) {
+async function recorded(name, count) {
+  /** @type {Json[]} */
+  const all = [];
+  for (let after = ""; after !== null && all.length <= count; ) {
+    const page = await get(`/broadcasts?stream=${encodeURIComponent(name)}&limit=${2 * SESSIONS_SHOWN}&after=${encodeURIComponent(after)}`);
+    all.push(...page.broadcasts.filter((/** @type {Json} */ broadcast) => broadcast.recording));
+    after = page.next;
+  }
+  return all;
+}
+
+/**
+ * A form that downloads a broadcast from one time to another.
+ * @param {Json} broadcast
+ * @param {(format: string) => string} url The URL of the whole broadcast's file.
+ */
+function partForm(broadcast, url) {
   const time = (/** @type {string} */ value) =>
     h("input", { value, required: "", pattern: "\\d+(:[0-5]?\\d){0,2}(\\.\\d+)?", title: "A time such as 90, 1:30 or 1:01:30.5" });
-  const [from, to] = [time("0:00:00"), time(duration(session.seconds + 1) ?? "")];
+  const [from, to] = [time("0:00:00"), time(duration(broadcast.recording.seconds + 1) ?? "")];
   const format = h("select", {}, h("option", {}, "MP4"), h("option", {}, "FLV"));
   const form = h("form", { class: "row" }, h("label", {}, "From", from), h("label", {}, "To", to), h("label", {}, "Format", format), h("button", {}, "Download part"));
   form.onsubmit = (event) => {
@@ -100,7 +117,7 @@ export function recordings() {
 }
 
 /**
- * The sessions of a stream, with a player.
+ * The recorded broadcasts of a stream, with a player.
  * @param {string} name
  * @param {import("./site.js").Site} urls
  * @param {import("./view.js").Child[]} empty Shown if there are none.
@@ -123,13 +140,13 @@ export function sessions(name, urls, ...empty) {
   };
   const cells = (/** @type {Json} */ it, /** @type {boolean} */ isPrivate) => {
     const download = (/** @type {string} */ format) => h("a", { href: file(it, format), target: "_blank" }, format);
-    const closed = it.hidden ? "Hidden" : it.private && "Private";
+    const closed = it.visibility === "hidden" ? "Hidden" : it.visibility === "private" && "Private";
     // This link is meant to be passed on, so it has no ticket.
     const page = !closed && !isPrivate && h("a", { href: `${urls.web}/${pathOf(name)}#broadcast=${it.id}`, target: "_blank" }, "Page");
     return [
       h("span", {}, date(it.began), closed && " ", closed && badge("warn", closed), it.title && h("bdi", { class: "wrapped" }, it.title)),
-      duration(it.seconds),
-      scaled(it.bytes, "B"),
+      duration(it.recording.seconds),
+      scaled(it.recording.bytes, "B"),
       row(button("Play", () => play(it)), page, download("MP4"), download("FLV")),
       row(...changing(name, it)),
     ];
@@ -138,12 +155,11 @@ export function sessions(name, urls, ...empty) {
   const refresh = async (isPrivate = false) => {
     const found = await find(`/recordings/${encodeURIComponent(name)}`);
     ticket = found ? await ticketFor(name) : "";
-    /** @type {Json[]} */
-    const all = found?.sessions ?? [];
-    const rows = all.slice(-most).map((it) => cells(it, isPrivate));
+    const all = found ? await recorded(name, most) : [];
+    const rows = all.slice(0, most).map((it) => cells(it, isPrivate));
     const older = all.length > most && row(button("Show older", () => (most += SESSIONS_SHOWN)));
-    show(list, table(["Broadcast", "Length", "Size", "", ""], rows.reverse(), ...empty), older);
-    if (!all.some((it) => (it.publishes ?? [it.id]).includes(playing))) {
+    show(list, table(["Broadcast", "Length", "Size", "", ""], rows, ...empty), older);
+    if (!all.some((it) => it.id === playing)) {
       player.replaceChildren();
     }
     return found;

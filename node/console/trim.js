@@ -7,13 +7,13 @@ import { action, duration, h, notify, row, show } from "./view.js";
 
 /**
  * @param {string} stream
- * @param {Json} session
+ * @param {Json} listed
  * @param {HTMLIFrameElement} frame Plays the whole recording, and follows the handle that is moved.
  */
-export async function trimmer(stream, session, frame) {
-  const target = (/** @type {string} */ end) => `/broadcasts/${session.id}${end}?stream=${encodeURIComponent(stream)}&began=${session.began}`;
+export async function trimmer(stream, listed, frame) {
+  const target = (/** @type {string} */ end) => `/broadcasts/${listed.id}${end}?stream=${encodeURIComponent(stream)}`;
   let broadcast = await get(target(""));
-  const length = Math.max(1, broadcast.recording?.seconds ?? session.seconds);
+  const length = Math.max(1, (broadcast.recording ?? listed.recording).seconds);
   const [from, to] = ["Start", "End"].map((it) => h("input", { type: "range", min: 0, max: length, "aria-label": `${it} for viewers` }));
   const [kept, status] = [h("div", { class: "kept" }), h("div", { class: "row spread" })];
   const reset = () => {

@@ -3,15 +3,13 @@
 use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
-use api::Route as _;
-use api::response::Session;
-use api::routes::{GetChannel, GetRecording};
+use api::routes::GetChannel;
 
-use super::{Named, TIMEOUT};
-use crate::record::sessions;
+use super::Named;
+use crate::broadcast;
 use cli_exit::Failure;
 
-/// Lists the sessions that would lose segments, and asks if there is a terminal. `seconds` is the new `keep_seconds`.
+/// Lists the broadcasts that would lose segments, and asks if there is a terminal. `seconds` is the new `keep_seconds`.
 pub(super) async fn confirm(channel: &Named, seconds: Option<u32>) -> Result<(), Failure> {
     let shown = channel.ask(|name| GetChannel { name }).await?;
     let limit = |seconds: Option<u64>| match seconds.unwrap_or(shown.configured_keep_seconds) {
@@ -22,22 +20,18 @@ pub(super) async fn confirm(channel: &Named, seconds: Option<u32>) -> Result<(),
     if new >= limit(shown.summary.settings.keep_seconds) {
         return Ok(());
     }
-    let stream = channel.name.path().as_str().into();
-    let call = GetRecording { stream }.call();
-    let reply = channel.admin.call(TIMEOUT, call).await?;
-    if reply.status == 404 {
-        return Ok(());
-    }
-    let mut recording = GetRecording::response(&reply).map_err(Failure::Unhealthy)?;
+    let mut affected = broadcast::list(&channel.name.path(), &channel.admin).await?;
     let oldest = node::clock::since_1970().saturating_sub(new).as_secs();
-    recording.sessions.retain(|it: &Session| it.began < oldest);
-    if recording.sessions.is_empty() && recording.silent.is_empty() {
+    affected
+        .items
+        .retain(|old| old.recording.is_some() && old.began < oldest);
+    if affected.items.is_empty() && affected.silent.is_empty() {
         return Ok(());
     }
     let _ = write!(
         io::stderr(),
         "These broadcasts move to the trash, as far as they are older than that:\n{}",
-        sessions::table(&recording)
+        broadcast::listing(&affected)
     );
     // A script cannot answer, and the trash makes its mistake reversible.
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() || is_confirmed() {

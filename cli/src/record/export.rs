@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::Route as _;
-use api::input::{Number, PartQuery};
+use api::input::{BroadcastId, Number, PartQuery};
 use api::response::Segments;
-use api::routes::{GetSegment, ListSegments};
+use api::routes::{GetSegment, ListBroadcastSegments, ListSegments};
 use bytes::BytesMut;
 use indicatif::ProgressBar;
 use recording::sessions::Clip;
@@ -17,7 +17,6 @@ use recording::{Content, Entry, Exporter, File, Format, Segment, Timeline};
 use serde_json::json;
 use tempfile::NamedTempFile;
 
-use super::sessions::Named;
 use crate::operate::{Admin, Answer};
 use crate::progress::clock;
 use cli_exit::{self as exit, Failure};
@@ -27,8 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// The part of a recording that is exported.
 pub(super) struct Part {
-    pub(super) session: Option<Named>,
-    /// Its times count from the beginning of the session, if there is one.
+    pub(super) broadcast: Option<BroadcastId>,
+    /// Its times count from the beginning of the broadcast, if there is one.
     pub(super) clip: Option<Clip>,
 }
 
@@ -250,26 +249,17 @@ impl Source<'_> {
     }
 
     async fn segments(&self) -> Result<Segments, Failure> {
-        let ask = |part| {
-            let call = match &self.part.session {
-                Some(session) => session.segments(part),
-                None => ListSegments {
-                    query: (self.stream.into(), part),
-                }
-                .call(),
-            };
-            self.admin.call(PATIENCE, call)
-        };
         let range = self.part.clip.map(|it| it.range());
-        let mut reply = ask(PartQuery {
+        let part = PartQuery {
             from_ms: range.as_ref().map(|it| Number(it.start)),
             to_ms: range.as_ref().map(|it| Number(it.end)),
-        })
-        .await?;
-        // Last needed for release 0.4.0, which lists no parts.
-        if reply.status == 400 && range.is_some() {
-            reply = ask(PartQuery::default()).await?;
-        }
+        };
+        let query = (self.stream.into(), part);
+        let call = match self.part.broadcast {
+            Some(id) => ListBroadcastSegments { id, query }.call(),
+            None => ListSegments { query }.call(),
+        };
+        let reply = self.admin.call(PATIENCE, call).await?;
         let refused = |why| Failure::Refused(format!("{}: {why}", self.stream));
         Ok(Answer::read(reply.value().map_err(refused)?)?.typed)
     }

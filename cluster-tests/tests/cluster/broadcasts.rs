@@ -2,6 +2,7 @@
 
 mod cases;
 mod fallbacks;
+mod ids;
 mod model;
 mod renditions;
 mod stranger;

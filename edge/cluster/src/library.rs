@@ -118,10 +118,13 @@ pub enum Missing {
 }
 
 impl Found {
-    /// Only the session that has the publish with this epoch.
-    pub fn of_session(self, epoch: Epoch) -> Self {
+    /// Only the session that a viewer means.
+    pub fn of_session(self, which: recording::sessions::Which) -> Self {
+        // The two timelines end with different sessions until a new broadcast has a finished segment.
+        let latest = || Some(self.grouping.find(&self.timeline, None)?.id());
+        let which = which.or_else(latest);
         let of = |timeline| {
-            let session = self.grouping.newest(timeline, epoch);
+            let session = self.grouping.find(timeline, which);
             let alone = session.as_ref().map(Session::timeline).unwrap_or_default();
             (Arc::new(alone), session.is_some_and(|it| it.is_last))
         };

@@ -14,6 +14,7 @@ use base64::engine::general_purpose::STANDARD;
 use model::{Epoch, StreamKey};
 use node::budget::{Account, Budget, Payer};
 use node::health::ClientAddr;
+use recording::sessions::Which;
 use tracing::info;
 
 use super::refusal::{deny, refuse};
@@ -305,16 +306,12 @@ impl Sender {
         self.uri.query().unwrap_or_default()
     }
 
-    /// The session of a recording that is asked for. Anything but a number may be meant for an authorization webhook.
-    pub(super) fn session(&self) -> Option<Epoch> {
+    /// The broadcast that `?publish=` asks for.
+    pub(super) fn session(&self) -> Option<Which> {
         let mut values = model::url::values(self.query(), "publish");
-        // No session has the last epoch, so a text that is no number is not found.
-        Some(Epoch(
-            values
-                .find(|it| !it.is_empty())?
-                .parse()
-                .unwrap_or(u64::MAX),
-        ))
+        let value = values.find(|value| !value.is_empty())?;
+        // No broadcast has the greatest ID, so any other text is not found.
+        Some((value != "latest").then(|| Epoch(value.parse().unwrap_or(u64::MAX))))
     }
 
     /// Keeps the request counted while the body of its response is sent.

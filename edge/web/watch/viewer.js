@@ -171,7 +171,7 @@ export class Viewer {
     if (hash !== location.hash || this.#isRefused) {
       return;
     }
-    const session = named === null && isRecordingPage ? this.#archive.sessions.at(-1) : this.#archive.find(id);
+    const session = (named ?? "latest") === "latest" && isRecordingPage ? this.#archive.sessions.at(-1) : this.#archive.find(id);
     if (session) {
       this.#playRecording(session.id, FIRST);
     } else if (isRecordingPage && this.#archive.status === 403) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use api::broadcasts::{BroadcastRequest, Found, View, Which};
+use api::broadcasts::{BroadcastRequest, Found, View};
 use api::recordings::incomplete;
 use api::response::{BroadcastState, Deleted};
 use api::{ApiReply, Error, Route as _, routes};
@@ -10,7 +10,7 @@ use model::StreamKey;
 use node::clock::now_ms;
 use node::task::boxed;
 use recording::broadcast::{Bound, Broadcast, Edit, Ending, Presence, Trim, Visibility};
-use recording::sessions::{Audience, Selector};
+use recording::sessions::{Audience, Which};
 use recording::{Content, Timeline};
 use settings::broadcast;
 use tokio::time::Instant;
@@ -54,7 +54,7 @@ impl Running {
             }
             BroadcastRequest::Get(which) => return show(find(which)?),
             BroadcastRequest::Chat(which) => {
-                let chat = boxed(self.chat(key, &find(which)?.row)).await;
+                let chat = boxed(self.chat(key, &find(which)?)).await;
                 return chat.map(routes::GetChat::reply);
             }
             BroadcastRequest::Delete(which) => {
@@ -125,7 +125,7 @@ impl Running {
     /// Whether each publish of an encoder gets a broadcast, whatever the encoder asks for.
     pub(super) fn has_broadcasts(&self, key: &StreamKey) -> bool {
         let has_channel = settings::channel::Channel::of(&self.raft.tables(), key).is_some();
-        self.raft.is_migrated() && (has_channel || self.recordings.recorder().is_listed(key))
+        has_channel || self.recordings.recorder().is_listed(key)
     }
 
     fn is_settled(&self, key: &StreamKey, row: &Row) -> bool {
@@ -157,7 +157,7 @@ impl Running {
     }
 
     /// Returns when the edges follow the edit.
-    pub(super) async fn edit<'a>(
+    async fn edit<'a>(
         &self,
         key: &StreamKey,
         gathered: &Gathered,
@@ -180,13 +180,13 @@ impl Running {
         }
         let edited = |row: &mut Broadcast| row.edit(edit, view.log, now_ms());
         let row = self.change_row(key, &found.row, &edited).await?;
-        info!(stream = %key, broadcast = row.id.0, visibility = ?row.visibility(), "a broadcast is changed");
+        info!(stream = %key, broadcast = found.id.0, visibility = ?row.visibility(), "a broadcast is changed");
         let (_, version) = broadcast::decisions(&self.raft.tables(), key);
         self.until_edges_know(key, version).await;
         Ok(Found { row, ..found })
     }
 
-    pub(super) async fn change_row(
+    async fn change_row(
         &self,
         key: &StreamKey,
         row: &Broadcast,
@@ -268,7 +268,7 @@ impl Running {
             }))
         };
         let row = decided(CHANGE_TIMEOUT, boxed(self.raft.transact(end))).await?;
-        info!(stream = %key, broadcast = row.id.0, "an operator ends a broadcast");
+        info!(stream = %key, broadcast = row.public_id().0, "an operator ends a broadcast");
         if is_live {
             self.ban(key.path(), 0, false).await?;
         }
@@ -285,14 +285,11 @@ impl Running {
             ));
         }
         if let Some(session) = found.session {
-            let (id, began) = (session.id(), Some(session.began_ms() / 1_000));
-            return self
-                .delete_session(view.stream, Selector { id, began })
-                .await;
+            return self.delete_session(view.stream, session.long_id()).await;
         }
         let deleted = |row: &mut Broadcast| row.delete(now_ms());
         self.change_row(view.stream, &found.row, &deleted).await?;
-        info!(stream = %view.stream, broadcast = found.row.id.0, "a broadcast is deleted");
+        info!(stream = %view.stream, broadcast = found.id.0, "a broadcast is deleted");
         Ok(Deleted { segments: 0 })
     }
 }

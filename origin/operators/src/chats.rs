@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
+use api::broadcasts::Found;
 use api::{Error, response};
 use chat::{ChatId, Owner, Part, Room};
 use model::StreamKey;
 use node::clock::now_ms;
-use recording::broadcast::Broadcast;
 use settings::Tables;
 use settings::channel::{Channel, ChannelName};
 use settings::chat::Current;
@@ -35,23 +35,23 @@ impl Running {
     pub(super) async fn chat(
         &self,
         stream: &StreamKey,
-        row: &Broadcast,
+        Found { row, id, .. }: &Found<'_>,
     ) -> Result<response::Chat, Error> {
-        let id = ChannelName::of(stream).map(|channel| ChatId {
+        let chat = ChannelName::of(stream).map(|channel| ChatId {
             channel,
             broadcast: row.id.0,
             tag: row.tag,
         });
         let mut room = Room::default();
-        if let Some(id) = id.filter(|it| !self.is_deleted(&self.raft.tables(), it)) {
+        if let Some(chat) = chat.filter(|it| !self.is_deleted(&self.raft.tables(), it)) {
             let state = self.raft.state().await?;
             for part in [Part::Lines, Part::Polls] {
-                for (slot, value) in state.ledger().slots(&id.key(part)) {
+                for (slot, value) in state.ledger().slots(&chat.key(part)) {
                     room.set(part, slot, Some(value));
                 }
             }
         }
-        Ok(response::Chat::of(row.id.0, &room))
+        Ok(response::Chat::of(id.0, &room))
     }
 
     /// A failure is left to the next sweep. No route shows a deleted chat meanwhile.

@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use api::Error;
 use api::recordings::{incomplete, nothing};
 use api::response::{Recording, RecordingState};
-use api::sessions::Reports;
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
@@ -85,24 +84,19 @@ impl Running {
         Ok(all)
     }
 
-    /// A recording with its sessions. The catalog has only the newest ones, so they are made of the segments.
     pub(super) async fn recording(&self, key: &StreamKey) -> Result<Recording, Error> {
         let (lists, silent) = self.outlines(key, 0).await?;
         let is_recorded = lists.iter().any(|list| list.recording);
         let timeline = api::recordings::join(&lists);
-        let grouping = Reports::of(&lists).grouping;
-        let (summary, sessions) =
-            api::recordings::sessions(key.path(), &timeline, &grouping, is_recorded).ok_or_else(
-                || match silent.first() {
-                    Some(origin) => {
-                        Error::Unavailable(format!("{origin} does not answer, and may have it"))
-                    }
-                    None => nothing(),
-                },
-            )?;
+        let summary = api::recordings::summarize(key.path(), &timeline, is_recorded);
+        let summary = summary.ok_or_else(|| match silent.first() {
+            Some(origin) => {
+                Error::Unavailable(format!("{origin} does not answer, and may have it"))
+            }
+            None => nothing(),
+        })?;
         Ok(Recording {
-            summary,
-            sessions,
+            summary: api::recordings::summary(&summary),
             silent,
         })
     }

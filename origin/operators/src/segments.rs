@@ -3,9 +3,9 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use api::Error;
 use api::recordings::{ImportPosition, check_segment, incomplete};
-use api::response::SessionSegments;
-use api::{ApiReply, Error, Route as _, routes};
+use api::response::Segments;
 use bytes::{Bytes, BytesMut};
 use fabric::segments;
 use fabric::v1::recordings_client::RecordingsClient;
@@ -18,7 +18,7 @@ use model::StreamKey;
 use node::budget::{Budget, Need, Payer, Permit};
 use node::origins::ask_any;
 use recording::limits::FILE_BYTES_MAX;
-use recording::sessions::{Clip, Selector, Session};
+use recording::sessions::{Clip, Session, Which};
 use recording::{Segment, Timeline};
 use tonic::{Code, Request, Status};
 
@@ -37,13 +37,13 @@ const NAMES_FREE: u64 = 1_000;
 const NAME_PRICE_BYTES: u64 = 640;
 
 impl Running {
-    /// The segments of a recording or of one session, with that session.
+    /// The segments of a recording or of one of its broadcasts.
     pub(super) async fn segments(
         &self,
         key: &StreamKey,
-        selector: Option<Selector>,
+        only: Option<Which>,
         clip: Option<Clip>,
-    ) -> Result<ApiReply, Error> {
+    ) -> Result<Segments, Error> {
         // The catalog is read first, as for a backup. Without a majority, only the losses count that are known already.
         let expected = self.recordings.recorder().repair().expected(key);
         let expected = tokio::time::timeout(REPORT_TIMEOUT, expected).await;
@@ -52,7 +52,13 @@ impl Running {
         if listed.is_short || listed.is_preparing {
             return Err(incomplete());
         }
-        let session = selector.map(|it| listed.select(it)).transpose()?;
+        let find = |which| {
+            listed
+                .grouping
+                .find(&listed.timeline, which)
+                .ok_or_else(|| Error::NotFound("no such broadcast is recorded".to_owned()))
+        };
+        let session = only.map(find).transpose()?;
         let of_session = session.as_ref().map(Session::timeline);
         let timeline = of_session.as_ref().unwrap_or(&listed.timeline);
         let part = clip.map_or(0..u64::MAX, |it| it.range());
@@ -73,14 +79,7 @@ impl Running {
             )
         };
         let is_recorded = listed.is_recorded && session.as_ref().is_none_or(|it| it.is_last);
-        let segments = api::recordings::segments(&timeline, clip, is_recorded, &losses)?;
-        Ok(match &session {
-            Some(session) => routes::GetSession::reply(SessionSegments {
-                session: api::sessions::show(session),
-                segments,
-            }),
-            None => routes::ListSegments::reply(segments),
-        })
+        api::recordings::segments(&timeline, clip, is_recorded, &losses)
     }
 
     /// Stores a segment at as many origins as keep copies, here first. Returns how many have it.

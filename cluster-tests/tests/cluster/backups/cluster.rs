@@ -63,9 +63,7 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
     for (name, session) in [("rec-old", 1), ("rec-old", 2), ("rec-deleted", 3)] {
         numbered::record(edge, name, "append", session);
     }
-    api.until("/recordings/live/rec-old", |it| {
-        len(&it["sessions"][0]["publishes"]) == 2 && it["recording"] == false
-    });
+    api.until_publishes("live/rec-old", 2);
     api.until("/recordings/live/rec-deleted", |it| {
         it["recording"] == false
     });

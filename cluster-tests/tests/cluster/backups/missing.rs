@@ -140,7 +140,7 @@ fn a_file_that_vanishes_between_two_backups_is_missed_until_its_loss_is_accepted
     );
     server.until_lacks(&["live/a"]);
     machine.backs_up_a_part(&server, "full.tar");
-    let id = &server.api.must("GET /recordings/live/a")["sessions"][0]["id"];
+    let id = &server.api.until_recorded("live/a", 1)[0]["id"];
     for words in [
         "all.flv",
         "across.flv --from 1 --to 23",

@@ -110,9 +110,7 @@ fn the_audience_and_the_events_name_the_broadcast() {
     send(&mut encoder, (edge, &link), 1, 0..100);
     let latest = || api.must("GET /broadcasts/latest?stream=live/choir")["id"].clone();
     let rehearsal = latest();
-    api.until("/audience", |it| {
-        it["broadcasts"][0]["broadcast"] == rehearsal
-    });
+    api.until("/audience", |it| it["broadcasts"][0]["id"] == rehearsal);
     let events = api.must("GET /event-log?after=0");
     let began = events["events"]
         .as_array()
@@ -124,12 +122,15 @@ fn the_audience_and_the_events_name_the_broadcast() {
     site.command(api, "channel set choir --public");
     let concert = latest();
     assert_ne!(concert, rehearsal);
-    let audiences = api.until("/audience", |it| {
-        it["broadcasts"][0]["broadcast"] == concert
-    });
-    assert_eq!(audiences["broadcasts"][1]["broadcast"], rehearsal);
+    let audiences = api.until("/audience", |it| it["broadcasts"][0]["id"] == concert);
+    assert_eq!(audiences["broadcasts"][1]["id"], rehearsal);
     let found = api.must(&format!("GET /audience/{rehearsal}?stream=live/choir"));
-    assert_eq!(found["id"], audiences["broadcasts"][1]["id"]);
+    assert_eq!(found["id"], rehearsal);
+    let by_beginning = api.must(&format!(
+        "GET /audience/{}?stream=live/choir",
+        found["began"]
+    ));
+    assert_eq!(by_beginning["id"], rehearsal);
     let refused = api.ask(r#"POST /broadcasts/latest?stream=live/choir {"visibility":"private"}"#);
     assert_eq!(refused.0, 409, "the live stream would stay public");
 }

@@ -115,14 +115,14 @@ impl Serve {
         &self.running.as_ref().unwrap().2
     }
 
-    fn ask(&self, method: &str, (id, began): Name, action: &str, body: &serde_json::Value) {
+    fn ask(&self, method: &str, (id, _): Name, action: &str, body: &serde_json::Value) {
         let body = if body.is_null() {
             String::new()
         } else {
             body.to_string()
         };
         self.api().must(&format!(
-            "{method} /broadcasts/{id}{action}?stream=live/choir&began={began} {body}"
+            "{method} /broadcasts/{id}{action}?stream=live/choir {body}"
         ));
     }
 
@@ -204,7 +204,10 @@ impl Stage for Serve {
                 self.encoder = None;
             }
             Act::Delete(name) => self.ask("DELETE", name, "", &json!(null)),
-            Act::StopRecording => drop(self.api().must("POST /sessions/stop?stream=live/choir")),
+            Act::StopRecording => drop(
+                self.api()
+                    .must("POST /broadcasts/latest/stop-recording?stream=live/choir"),
+            ),
             Act::StartRecording => drop(
                 self.api()
                     .must(r#"POST /recordings/live/choir {"record":true}"#),
@@ -289,12 +292,10 @@ impl Stage for Serve {
         })
     }
 
-    fn recording_of(&mut self, (id, began): Name) -> Vec<Frame> {
+    fn recording_of(&mut self, (id, _): Name) -> Vec<Frame> {
         let api = self.api();
         let listed = api
-            .ask(&format!(
-                "GET /sessions/{id}?stream=live/choir&began={began}"
-            ))
+            .ask(&format!("GET /broadcasts/{id}/segments?stream=live/choir"))
             .1;
         let read = |name: &serde_json::Value| {
             let target = format!(

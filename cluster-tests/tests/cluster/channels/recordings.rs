@@ -64,7 +64,7 @@ fn a_shorter_time_is_confirmed_and_moves_the_older_broadcasts_to_the_trash() {
     let api = &server.api;
     api.must(r#"POST /channels {"name":"choir"}"#);
     record(&server, "choir", 1, &[1]);
-    let session = &api.must("GET /recordings/live/choir")["sessions"][0];
+    let session = &api.until_recorded("live/choir", 1)[0];
     until("the session is older than the new time", PLAYER, || {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
         now > session["began"].as_u64().unwrap() + 1

@@ -222,10 +222,7 @@ fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configur
         });
     }
     for name in ["kept", "other"] {
-        assert_eq!(
-            len(&api.must(&format!("GET /recordings/live/{name}"))["sessions"]),
-            1
-        );
+        api.until_recorded(&format!("live/{name}"), 1);
     }
 }
 

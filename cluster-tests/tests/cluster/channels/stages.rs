@@ -102,7 +102,7 @@ fn rehearse_and_go_live(visibility: &str) {
         api.ask("DELETE /channels/main?delete_recording=true").0,
         409
     );
-    api.must("POST /sessions/stop?stream=live/main");
+    api.must("POST /broadcasts/latest/stop-recording?stream=live/main");
 
     let rehearsed = encoder.count();
     api.must(r#"POST /channels/main {"rehearsal":false}"#);

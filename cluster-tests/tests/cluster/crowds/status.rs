@@ -183,7 +183,7 @@ fn beacons_at_any_edge_add_up_to_the_audience_and_its_stalls() {
     let figures = ["stalls_per_hour", "stalled_percent", "startup_seconds"].map(figure);
     assert_eq!(figures.map(|it| format!("{it:.1}")), ["60.0", "1.0", "1.5"]);
     let shown = site
-        .cli("audience live/rec --broadcast latest")
+        .cli("channel audience live/rec --broadcast latest")
         .well("audience")
         .stdout;
     assert!(shown.contains("STALLS PER HOUR"), "{shown}");

@@ -53,7 +53,7 @@ mod timed {
             "channel new ROUND",
             "channel list",
             "record list",
-            "record sessions live/ROUND-0",
+            "broadcast list live/ROUND-0",
             "record start live/ROUND-idle",
             "record export live/ROUND-1 FOLDER/ROUND.flv",
             "record import FOLDER/minute.flv live/ROUND-new",

@@ -166,23 +166,26 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
     let (api, url) = (&site.origins[2], site.cluster.url(0, "live", "rec"));
     for (fixture, count) in [(Fixture::H264, 1), (Fixture::VideoOnly, 2)] {
         publish_once_fast(fixture, &url).wait(PLAYER).well("ffmpeg");
-        api.until("/recordings/live/rec", |it| {
-            len(&it["sessions"]) == count && it["recording"] == false
-        });
+        api.until_recorded("live/rec", count);
+        api.until("/recordings/live/rec", |it| it["recording"] == false);
     }
     let base = format!("http://{}/recordings/live/rec", site.public(0));
-    let seconds = |it: &Value| it["seconds"].as_u64().unwrap();
-    let whole = api.until("/recordings/live/rec", |it| {
-        seconds(&it["sessions"][0]).abs_diff(seconds(&it["sessions"][1])) <= 1
+    let seconds = |it: &Value| it["recording"]["seconds"].as_u64().unwrap();
+    api.until("/broadcasts?stream=live/rec", |it| {
+        seconds(&it["broadcasts"][0]).abs_diff(seconds(&it["broadcasts"][1])) <= 1
     });
+    let whole = api.until_recorded("live/rec", 2);
     until("the edge lists the same", SOON, || {
         let (_, listed) = http::get(site.public(0), "/recordings/live/rec/sessions.json").unwrap();
-        serde_json::from_str::<Value>(&listed).is_ok_and(|it| it["sessions"] == whole["sessions"])
+        let listed = &serde_json::from_str::<Value>(&listed).unwrap_or_default()["sessions"];
+        let is_same = |(index, broadcast): (usize, &Value)| {
+            let shown = &listed[index];
+            let recording = json!({"seconds": shown["seconds"], "bytes": shown["bytes"]});
+            shown["id"] == broadcast["id"] && recording == broadcast["recording"]
+        };
+        listed[2].is_null() && whole.iter().enumerate().all(is_same)
     });
-    for (session, fixture) in [
-        (&whole["sessions"][0], Fixture::H264),
-        (&whole["sessions"][1], Fixture::VideoOnly),
-    ] {
+    for (session, fixture) in whole.iter().zip([Fixture::H264, Fixture::VideoOnly]) {
         let sent = decode_file(Ffmpeg::Modern, &fixture.path());
         for ending in [".mp4", ".flv", "/index.m3u8"] {
             let played = decode_recording(

@@ -136,7 +136,7 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
         len(&api.must("GET /history")["samples"]),
         len(&history["samples"])
     );
-    let listed = site.command(&api, "audience live/a --broadcast latest");
+    let listed = site.command(&api, "channel audience a --broadcast latest");
     assert!(
         listed.contains("ended") && listed.contains("\nlow "),
         "{listed}"
@@ -209,7 +209,10 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
         totals.starts_with(&start) && totals.lines().count() == 2,
         "{totals}"
     );
-    assert_eq!(site.command(&site.origins[0], "audience --csv"), totals);
+    assert_eq!(
+        site.command(&site.origins[0], "channel audience --csv"),
+        totals
+    );
     let stream = model::url::encode(broadcast["stream"].as_str().unwrap());
     let samples = export(&format!("/audience/{}?stream={stream}&", broadcast["id"]));
     let start = "stream,time,viewers,peak,protocol_rtmp,quality_source\r\n\"'=1+1/a,\"\"b\",2";

@@ -94,9 +94,8 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
         refused.stderr
     );
     publish(server.rtmp, &key).well("ffmpeg");
-    let recorded = server
-        .api
-        .until("/recordings/live/main", |it| it["recording"] == false);
+    server.api.until_publishes("live/main", 1);
+    let recorded = server.api.until_recorded("live/main", 1).remove(0);
     until("the publish is a file", SOON, || {
         let files = std::fs::read_dir(folder.join("films/live/main"));
         files
@@ -125,8 +124,12 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
         !said.contains("Stream key") && !said.contains(&server.api.token),
         "{said}"
     );
-    server.api.until("/recordings/live/main", |it| {
-        it["sessions"] == recorded["sessions"]
+    server.api.until("/broadcasts?stream=live/main", |it| {
+        let is_same = |field: &&str| it["broadcasts"][0][field] == recorded[field];
+        it["total"] == 1
+            && ["id", "began", "visibility", "recording"]
+                .iter()
+                .all(is_same)
     });
     // Off air, a player waits instead of getting the recording.
     let mut ffmpeg = selvage_cluster_tests::lab::peer::Ffmpeg::Legacy.command();
@@ -181,9 +184,7 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
         edge.links() >= 3
     });
     origins[0].kill();
-    api.until("/recordings/live/main", |it| {
-        len(&it["sessions"][0]["publishes"]) == 2
-    });
+    api.until_publishes("live/main", 2);
     until("the edge is ready", SOON, || edge.is_ready());
     let file = http::get_bytes(edge.addr, "/recordings/live/main.flv").unwrap();
     assert!(file.len() as u64 > Fixture::H264.path().metadata().unwrap().len());

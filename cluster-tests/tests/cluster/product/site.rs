@@ -70,6 +70,35 @@ impl Api {
             (_, value) => Err(format!("{target} is {value}")),
         })
     }
+
+    /// Waits until a stream has `count` broadcasts with a recording. Returns them, the oldest first.
+    #[track_caller]
+    pub(crate) fn until_recorded(&self, stream: &str, count: usize) -> Vec<Value> {
+        let recorded = |list: &Value| {
+            let all = list["broadcasts"].as_array().unwrap().iter().rev();
+            Vec::from_iter(all.filter(|one| one["recording"].is_object()).cloned())
+        };
+        let target = format!("/broadcasts?stream={stream}");
+        recorded(&self.until(&target, |list| recorded(list).len() == count))
+    }
+
+    /// Waits until the recording of a stream's latest broadcast is complete, with `count` publishes. Returns their epochs.
+    #[track_caller]
+    pub(crate) fn until_publishes(&self, stream: &str, count: usize) -> Vec<u64> {
+        let target = format!("/broadcasts/latest/segments?stream={stream}");
+        epochs(&self.until(&target, |list| {
+            list["recording"] == false && epochs(list).len() == count
+        }))
+    }
+}
+
+/// The publishes in a list of segments.
+pub(crate) fn epochs(list: &Value) -> Vec<u64> {
+    let names = list["segments"].as_array().unwrap().iter();
+    let fields = names.map(|name| name.as_str().unwrap().split('-').nth(1).unwrap());
+    let mut epochs = Vec::from_iter(fields.map(|field| field.parse::<u64>().unwrap()));
+    epochs.dedup();
+    epochs
 }
 
 impl Plan {

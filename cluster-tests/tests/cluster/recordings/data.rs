@@ -102,8 +102,8 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
     until_file(edge, "live/board", |it| drawn(&tags(it)) == times);
     until_file(edge, "live/single", |it| drawn(&tags(it)) == [0]);
     site.edges[0].until("/recordings", |it| len(&it["recordings"]) == 2);
-    let listed = site.edges[0].until("/recordings/live/board", |it| it["recording"] == false);
-    assert_eq!(len(&listed["sessions"]), 1, "{listed}");
+    site.edges[0].until("/recordings/live/board", |it| it["recording"] == false);
+    site.edges[0].until_recorded("live/board", 1);
 
     assert_eq!(play_board(edge), times);
 

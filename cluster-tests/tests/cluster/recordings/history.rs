@@ -15,7 +15,7 @@ use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, RATE, flv, frames_in, record};
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{PLAYER, until_costly};
+use selvage_cluster_tests::lab::{PLAYER, Process, until_costly};
 use serde_json::{Value, json};
 
 use super::operated::{Operated, files_below};
@@ -192,7 +192,7 @@ fn every_output_finds_the_segments_of_a_long_recording() {
         frames(1, across)
     );
 
-    let session = api.must(&format!("GET /sessions/{id}?stream=live/camera"));
+    let session = api.must(&format!("GET /broadcasts/{id}/segments?stream=live/camera"));
     assert_eq!(
         session["segments"].as_array().unwrap().len(),
         LONG.1 as usize / 6
@@ -306,7 +306,7 @@ fn an_origin_without_memory_refuses_all_names_and_exports_a_part() {
     fs::rename(staged, &stream).unwrap();
     until_listed(site.edge, &[LONG.1, SHORT.1]);
     let session = LONG.0.to_string();
-    for route in ["segments", &format!("sessions/{session}")] {
+    for route in ["segments", &format!("broadcasts/{session}/segments")] {
         let target = format!("/api/v1/{route}?stream=live/camera");
         let refused = Request::new("GET", &target).send(site.admin).unwrap();
         assert_eq!(refused.status, 503);
@@ -338,7 +338,14 @@ fn an_origin_without_memory_refuses_all_names_and_exports_a_part() {
         site.command(&[&words[..], only].concat()).well("export");
         assert_eq!(frames_in(&fs::read(path).unwrap()), expected);
     }
-    let listed = site.command(&["sessions", "live/camera"]).stdout;
+    let words = [
+        "broadcast",
+        "list",
+        "camera",
+        "--admin",
+        &site.admin.to_string(),
+    ];
+    let listed = Process::selvage("broadcast", words).wait(PLAYER).stdout;
     assert!(listed.contains(" 4:05:00.0 "), "{listed}");
 }
 

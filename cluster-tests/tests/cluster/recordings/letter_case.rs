@@ -53,10 +53,8 @@ mod needs_system {
             let problems = api.must("GET /problems").to_string();
             problems.contains("not_recorded") && problems.contains("another spelling")
         });
-        assert_eq!(
-            api.must("GET /recordings/live/play")["sessions"],
-            before["sessions"]
-        );
+        assert_eq!(api.must("GET /recordings/live/play"), before);
+        api.until_recorded("live/play", 1);
         assert!(!numbered::frames_below(&recordings).is_empty());
     }
 }

@@ -192,12 +192,12 @@ mod needs_system {
         publish_once_fast(Fixture::H264, &url)
             .wait(PLAYER)
             .well("ffmpeg");
-        let recorded = api.until("/recordings/live/rec", |it| {
-            it["recording"] == false && it["sessions"][0]["seconds"].as_u64() > Some(2)
+        api.until("/recordings/live/rec", |it| {
+            it["recording"] == false && it["seconds"].as_u64() > Some(2)
         });
-        let session = &recorded["sessions"][0]["id"];
+        let session = &api.until_recorded("live/rec", 1)[0]["id"];
         api.must(&format!(
-            r#"POST /sessions/{session}?stream=live/rec {{"title": "Rehearsal <i>"}}"#
+            r#"POST /broadcasts/{session}?stream=live/rec {{"title": "Rehearsal <i>"}}"#
         ));
         api.must(r#"POST /channels/rec {"private": true}"#);
         let link = api.must("POST /channels/rec/links {}");

@@ -20,11 +20,11 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
-use model::{Epoch, StreamKey, url};
+use model::{StreamKey, url};
 use node::budget::{CHECK_EVERY, Permit};
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
-use recording::sessions::{Clip, content_disposition, file_name, parse_time};
+use recording::sessions::{Clip, Which, content_disposition, file_name, parse_time};
 use recording::{EntityTag, File, Format, Reel, Segment, Sent, Timeline};
 use tokio::time::Instant;
 use tracing::warn;
@@ -65,7 +65,7 @@ struct Client {
     stream: StreamKey,
     format: Format,
     number: usize,
-    session: Option<Epoch>,
+    session: Option<Which>,
     clip: Option<Clip>,
 }
 

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use api::Error;
+use api::broadcasts::unknown;
 use api::recordings::incomplete;
-use model::{LogIndex, StreamKey};
+use model::{Epoch, LogIndex, StreamKey};
 use node::clock::now_ms;
 use recording::repair::pass::Before;
-use recording::sessions::{Grouping, Inventory, Marks, NoSession, Selector};
+use recording::sessions::{Grouping, Inventory, Marks};
 use recording::{Segment, Timeline};
 use settings::Draft;
 use tonic::Status;
@@ -31,7 +32,7 @@ impl Repair {
         &self,
         sessions: &Sessions,
         key: &StreamKey,
-        selector: Selector,
+        id: Epoch,
         is_recorded: bool,
     ) -> Result<(usize, LogIndex), Error> {
         let (raft, stores) = (&self.0.setup.raft, &self.0.setup.stores);
@@ -59,11 +60,9 @@ impl Repair {
             decisions: row.catalog.decisions.clone(),
             gap_ms: sessions.gap_ms,
         };
-        let session = match grouping.select(&timeline, selector) {
-            Err(NoSession::Unknown) if !is_all && is_short(&before, &timeline) => {
-                return Err(incomplete());
-            }
-            session => session?,
+        let session = match grouping.find(&timeline, Some(id)) {
+            None if !is_all && is_short(&before, &timeline) => return Err(incomplete()),
+            session => session.ok_or_else(|| unknown(key))?,
         };
         let newest = settings::broadcast::newest(&raft.tables(), key);
         let is_newest = session
@@ -71,7 +70,7 @@ impl Repair {
             .zip(newest)
             .is_none_or(|(it, newest)| it.id == newest.id);
         if is_recorded && session.is_last && is_newest {
-            let why = "the session is still being recorded: end it first";
+            let why = "the broadcast is still being recorded: end it first";
             return Err(Error::Refused(why.to_owned()));
         }
         let (name, is_listed) = (key.to_string(), is_all || !is_short(&before, &timeline));
@@ -99,7 +98,7 @@ impl Repair {
         catalog::transact(raft, key, delete).await?;
         let (_, version) = settings::broadcast::decisions(&raft.tables(), key);
         let segments = usize::try_from(session.timeline().segments()).unwrap_or(usize::MAX);
-        info!(stream = %key, session = session.id().0, segments, "session deleted");
+        info!(stream = %key, broadcast = session.id().0, segments, "a broadcast is deleted");
         // The row may lack segments that were stored since the stores were listed.
         self.check(key);
         let (this, key) = (self.clone(), key.clone());

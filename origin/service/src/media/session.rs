@@ -250,7 +250,7 @@ impl Session {
             && let Some((_, epoch)) = self.hub.publication(key)
             && let Some(broadcast) = self.recorder.broadcasts().current(key, epoch)
         {
-            phase.count("selvage.broadcast", broadcast.id.0);
+            phase.count("selvage.broadcast", broadcast.public_id().0);
         }
     }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use ::audience::{Broadcast, Dimension, History, Playback, Share, Summary};
 use ledger::tables::Tables;
 use model::{Epoch, StreamKey, VhostName};
+use recording::Recording;
 
 use crate::response::{
     self, AudienceShare, AudienceShares, BroadcastSample, BroadcastSamples, Broadcasts,
@@ -56,25 +57,30 @@ impl AudienceRequest {
     pub fn answer(&self, tables: &Tables, now_ms: u64) -> Result<Shown, Error> {
         Ok(match self {
             Self::List { stream, page } => {
-                let all = summaries(tables, stream.as_ref());
+                let all = Audiences::of(tables, stream.as_ref());
+                let indexes = 0..all.summaries.len();
                 match page {
                     Some(page) => {
-                        let named = all.map(|it| (position(&it), it));
-                        let (broadcasts, paging) = page.of(named, |_, it| show(tables, it));
+                        let named = indexes.map(|index| (position(&all.summaries[index]), index));
+                        let (broadcasts, paging) = page.of(named, |_, &index| {
+                            show(all.id(index), &all.summaries[index])
+                        });
                         Shown::List(Broadcasts { broadcasts, paging })
                     }
                     None => {
-                        let mut all: Vec<_> = all.collect();
-                        all.sort_by_cached_key(position);
-                        Shown::Csv(csv::totals(&all))
+                        let rows = indexes.map(|index| (all.id(index), &all.summaries[index]));
+                        let mut rows = Vec::from_iter(rows);
+                        rows.sort_by_cached_key(|(_, summary)| position(summary));
+                        Shown::Csv(csv::totals(&rows))
                     }
                 }
             }
             Self::Broadcast { stream, id, is_csv } => {
-                let broadcast = find(tables, stream, *id)?;
+                let found = Audiences::of(tables, Some(stream)).find(*id);
+                let (id, broadcast) = found.ok_or_else(|| unknown(stream, *id))?;
                 match is_csv {
                     true => Shown::Csv(csv::samples(&broadcast)),
-                    false => Shown::Broadcast(show_samples(tables, &broadcast)),
+                    false => Shown::Broadcast(show_samples(id, &broadcast)),
                 }
             }
             Self::History(seconds) => Shown::History(show_history(tables, *seconds, now_ms)),
@@ -82,38 +88,63 @@ impl AudienceRequest {
     }
 }
 
-fn summaries(tables: &Tables, stream: Option<&StreamKey>) -> impl Iterator<Item = Summary> {
-    let path = stream.map(StreamKey::path);
-    Summary::all(tables).filter(move |it| path.as_ref().is_none_or(|path| it.stream == *path))
+/// The stored audiences of one stream, or of all.
+struct Audiences<'a> {
+    tables: &'a Tables,
+    /// By stream, and the oldest first.
+    summaries: Vec<Summary>,
 }
 
-fn find(tables: &Tables, stream: &StreamKey, id: Option<u64>) -> Result<Broadcast, Error> {
-    let latest = || {
-        let latest = summaries(tables, Some(stream)).max_by_key(|it| (it.is_live, it.began));
-        latest.map(|it| it.began)
-    };
-    let path = stream.path();
-    let key = id.or_else(latest).map(|id| Summary::key_of(&path, id));
-    let by_stored_id = || {
-        let all = summaries(tables, Some(stream));
-        let own = all
-            .filter(|it| stored_id(tables, it) == id)
-            .max_by_key(|it| it.began)?;
-        tables.get(&Summary::key_of(&path, own.began)).row
-    };
-    let found = key.and_then(|key| tables.get(&key).row);
-    found.or_else(by_stored_id).ok_or_else(|| {
-        Error::NotFound(match id {
-            Some(id) => format!("{path} has no broadcast {id}; selvage audience lists the IDs"),
-            None => format!("no broadcast of {path} is known"),
+impl<'a> Audiences<'a> {
+    fn of(tables: &'a Tables, stream: Option<&StreamKey>) -> Self {
+        let path = stream.map(StreamKey::path);
+        let is_wanted =
+            |summary: &Summary| path.as_ref().is_none_or(|path| summary.stream == *path);
+        let mut summaries = Vec::from_iter(Summary::all(tables).filter(is_wanted));
+        summaries.sort_by(|a, b| (&a.stream, a.began).cmp(&(&b.stream, b.began)));
+        Self { tables, summaries }
+    }
+
+    /// The ID of an audience's broadcast, or else its beginning. After a change of leader, a broadcast may have several audiences.
+    /// The last one gets the broadcast's ID, and the others stay apart, so that each can be opened.
+    fn id(&self, index: usize) -> u64 {
+        let summary = &self.summaries[index];
+        let next = self.summaries.get(index + 1);
+        let next = next.filter(|next| next.stream == summary.stream);
+        let next_id = next.and_then(|next| self.broadcast_id(next));
+        let id = self.broadcast_id(summary).filter(|id| Some(*id) != next_id);
+        id.map_or(summary.began, |id| id.0)
+    }
+
+    fn broadcast_id(&self, summary: &Summary) -> Option<Epoch> {
+        let stream = StreamKey::at_path(VhostName::default_vhost(), &summary.stream).ok()?;
+        let last = Epoch(summary.epoch);
+        settings::broadcast::id_at(self.tables, &stream, last, summary.seen_ms).or_else(|| {
+            let listed = self.tables.get::<Recording>(&stream.to_string()).row?;
+            listed.id_during(&(summary.began * 1_000..=summary.seen_ms), last)
         })
-    })
+    }
+
+    /// An audience with its ID. The beginning always names an audience, because it is the ID once the broadcast has expired.
+    fn find(&self, id: Option<u64>) -> Option<(u64, Broadcast)> {
+        let all = self.summaries.iter().enumerate();
+        let (index, summary) = match id {
+            Some(id) => all
+                .rev()
+                .find(|(index, summary)| summary.began == id || self.id(*index) == id),
+            None => all.max_by_key(|(_, summary)| (summary.is_live, summary.began)),
+        }?;
+        let key = Summary::key_of(&summary.stream, summary.began);
+        Some((self.id(index), self.tables.get(&key).row?))
+    }
 }
 
-fn stored_id(tables: &Tables, summary: &Summary) -> Option<u64> {
-    let stream = StreamKey::at_path(VhostName::default_vhost(), &summary.stream).ok()?;
-    let id = settings::broadcast::id_at(tables, &stream, Epoch(summary.epoch), summary.seen_ms);
-    id.map(|it| it.0)
+fn unknown(stream: &StreamKey, id: Option<u64>) -> Error {
+    let path = stream.path();
+    Error::NotFound(match id {
+        Some(id) => format!("{path} has no broadcast {id}; selvage channel audience lists the IDs"),
+        None => format!("no broadcast of {path} is known"),
+    })
 }
 
 /// A text that sorts newer broadcasts first.
@@ -144,14 +175,13 @@ fn by<T>(
     fields.collect()
 }
 
-fn show(tables: &Tables, summary: &Summary) -> response::Broadcast {
+fn show(id: u64, summary: &Summary) -> response::Broadcast {
     let totals = |_, it: &Share| AudienceShare {
         peak: it.peak,
         hours_watched: hours(it.watched_ms),
     };
     response::Broadcast {
-        id: summary.began,
-        broadcast: stored_id(tables, summary),
+        id,
         stream: summary.stream.clone(),
         began: summary.began,
         ended: (!summary.is_live).then_some(summary.seen_ms / 1_000),
@@ -166,7 +196,7 @@ fn show(tables: &Tables, summary: &Summary) -> response::Broadcast {
     }
 }
 
-fn show_samples(tables: &Tables, broadcast: &Broadcast) -> BroadcastSamples {
+fn show_samples(id: u64, broadcast: &Broadcast) -> BroadcastSamples {
     let summary = &broadcast.summary;
     let samples = broadcast.samples().map(|sample| {
         let viewers = |index: usize, _: &Share| rounded(sample.shares[index], 2);
@@ -179,7 +209,7 @@ fn show_samples(tables: &Tables, broadcast: &Broadcast) -> BroadcastSamples {
         }
     });
     BroadcastSamples {
-        broadcast: show(tables, summary),
+        broadcast: show(id, summary),
         step: broadcast.step(),
         samples: samples.collect(),
         playback: show_playback(broadcast.playback),

@@ -1,17 +1,16 @@
 //! Stored broadcasts: the rows of a stream together with the sessions of its recording.
 
+use std::collections::BTreeSet;
+
 use model::{Epoch, StreamKey};
-use recording::broadcast::{Broadcast, Edit, Ending, Presence, Trim};
-use recording::sessions::{Grouping, NoSession, Selector, Session};
+use recording::broadcast::{Broadcast, Edit, Ending, Presence, Trim, Visibility};
+use recording::sessions::{Grouping, Session, Which};
 use recording::{Recording, Timeline};
 
 use crate::response::{
     BroadcastRecording, BroadcastState, BroadcastTrim, StoredBroadcast, StoredBroadcasts,
 };
 use crate::{Error, Page};
-
-/// How an operator names a broadcast; `None` is the latest one.
-pub type Which = Option<Selector>;
 
 /// A request about the broadcasts of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,6 +64,8 @@ pub struct View<'a> {
 pub struct Found<'a> {
     /// The stored row, or the one that the session would get.
     pub row: Broadcast,
+    /// The ID that users see.
+    pub id: Epoch,
     /// `None` if nothing is recorded.
     pub session: Option<Session<'a>>,
 }
@@ -75,6 +76,12 @@ impl BroadcastRequest {
     pub const fn is_read(&self) -> bool {
         matches!(self, Self::List(_) | Self::Get(_) | Self::Chat(_))
     }
+}
+
+/// The error for an ID that names no broadcast.
+#[must_use]
+pub fn unknown(stream: &StreamKey) -> Error {
+    Error::NotFound(format!("{} has no such broadcast", stream.path()))
 }
 
 impl<'a> View<'a> {
@@ -94,19 +101,17 @@ impl<'a> View<'a> {
     /// The broadcast that an operator means.
     ///
     /// # Errors
-    /// There is none, or more than one.
+    /// There is none.
     pub fn find(&self, which: Which) -> Result<Found<'a>, Error> {
         let mut all = self.all().into_iter();
-        let found = match which.map(|it| (it.id, self.grouping.select(self.timeline, it))) {
+        let found = match which {
             None => all.max_by_key(Listed::order),
-            Some((_, Ok(session))) => Some(Listed::Recorded(session)),
-            Some((id, Err(NoSession::Unknown))) => {
-                all.find(|it| it.row().is_some_and(|row| row.is_called(id)))
-            }
-            Some((_, Err(ambiguous))) => return Err(ambiguous.into()),
+            Some(id) => all.find(|listed| match listed {
+                Listed::Recorded(session) => session.is_called(id),
+                Listed::Unrecorded(row, own) => *own == id || row.is_called(id),
+            }),
         };
-        let unknown = || Error::NotFound(format!("{} has no such broadcast", self.stream.path()));
-        Ok(self.found(found.ok_or_else(unknown)?))
+        Ok(self.found(found.ok_or_else(|| unknown(self.stream))?))
     }
 
     /// The row says what an origin has last stored, and the claim says whether that still holds.
@@ -123,7 +128,7 @@ impl<'a> View<'a> {
 
     /// A broadcast in a response.
     #[must_use]
-    pub fn show(&self, Found { row, session }: &Found<'_>) -> StoredBroadcast {
+    pub fn show(&self, Found { row, id, session }: &Found<'_>) -> StoredBroadcast {
         let state = self.state(row);
         let ending = row.ending(self.log, self.now_ms);
         let ending = ending.filter(|_| state == BroadcastState::Ended);
@@ -131,10 +136,12 @@ impl<'a> View<'a> {
             .as_ref()
             .map_or(row.visibility(), |it| it.visibility);
         StoredBroadcast {
-            id: row.id.0,
+            id: id.0,
             stream: self.stream.path(),
             title: crate::owned(&row.title),
             visibility: visibility.into(),
+            unhidden_visibility: (visibility == Visibility::Hidden)
+                .then(|| row.unhidden_visibility().into()),
             state: state.into(),
             began: row.began_ms / 1_000,
             ended: ending.map(|_| row.aired_ms / 1_000),
@@ -154,24 +161,32 @@ impl<'a> View<'a> {
         }
     }
 
+    /// The recorded broadcasts come first, because they keep an ID that an unrecorded one claims, too.
     fn all(&self) -> Vec<Listed<'a>> {
         let sessions = self.grouping.sessions(self.timeline);
         let recorded = sessions.iter().filter_map(|it| it.broadcast);
-        let recorded = std::collections::BTreeSet::from_iter(recorded.map(|it| (it.id, it.tag)));
+        let recorded = BTreeSet::from_iter(recorded.map(|it| (it.id, it.tag)));
         let rows = self.grouping.decisions.broadcasts().iter();
         let rows = rows.filter(|it| !it.is_deleted && !recorded.contains(&(it.id, it.tag)));
+        let mut taken = BTreeSet::from_iter(sessions.iter().flat_map(Session::ids).copied());
+        let unrecorded = rows.map(|row| {
+            let id = Some(row.public_id()).filter(|id| taken.insert(*id));
+            Listed::Unrecorded(row, id.unwrap_or_else(|| row.long_id()))
+        });
         let sessions = sessions.into_iter().map(Listed::Recorded);
-        sessions.chain(rows.map(Listed::Unrecorded)).collect()
+        sessions.chain(unrecorded).collect()
     }
 
     fn found(&self, listed: Listed<'a>) -> Found<'a> {
         match listed {
             Listed::Recorded(session) => Found {
                 row: session.to_row(&self.grouping.decisions, self.timeline, self.listed),
+                id: session.id(),
                 session: Some(session),
             },
-            Listed::Unrecorded(row) => Found {
+            Listed::Unrecorded(row, id) => Found {
                 row: row.clone(),
+                id,
                 session: None,
             },
         }
@@ -181,17 +196,11 @@ impl<'a> View<'a> {
 #[derive(Clone)]
 enum Listed<'a> {
     Recorded(Session<'a>),
-    Unrecorded(&'a Broadcast),
+    /// With the ID that users see.
+    Unrecorded(&'a Broadcast, Epoch),
 }
 
 impl Listed<'_> {
-    const fn row(&self) -> Option<&Broadcast> {
-        match self {
-            Self::Recorded(session) => session.broadcast,
-            Self::Unrecorded(row) => Some(row),
-        }
-    }
-
     /// The beginning, and the ID.
     fn order(&self) -> (u64, Epoch) {
         match self {
@@ -199,7 +208,7 @@ impl Listed<'_> {
                 it.broadcast.map_or(it.began_ms(), |row| row.began_ms),
                 it.id(),
             ),
-            Self::Unrecorded(row) => (row.began_ms, row.id),
+            Self::Unrecorded(row, id) => (row.began_ms, *id),
         }
     }
 }

@@ -1,6 +1,5 @@
 //! The entry points of the fuzz targets.
 
-use crate::sessions::SessionRequest;
 use crate::{ApiCall, Request};
 
 /// The input is a target, a line feed, and a body.
@@ -24,13 +23,14 @@ pub fn request(input: &[u8]) {
                     | Request::Record(..)
                     | Request::DeleteRecording(_)
                     | Request::ForgetLosses(_)
+                    | Request::Ticket(_)
+                    | Request::StopRecording(..)
                     | Request::ReloadApp(_)
                     | Request::AddRule(_)
                     | Request::RemoveRule(_)
                     | Request::RestartRule(_)
                     | Request::Backup(crate::Backup::Begin)
-            ) || matches!(&request, Request::Session(_, it) if !matches!(it, SessionRequest::Get(..)))
-                || matches!(&request, Request::Broadcast(_, it) if !it.is_read())
+            ) || matches!(&request, Request::Broadcast(_, it) if !it.is_read())
                 || matches!(&request, Request::Channel(_, it) if !it.is_read());
             assert_eq!(is_change, matches!(method, "POST" | "PUT" | "DELETE"));
         }

@@ -1,4 +1,4 @@
-//! Recordings and their sessions.
+//! Recordings and their segments.
 
 use std::ops::Range;
 
@@ -7,14 +7,14 @@ use messages::v1::segment_query::Step;
 use messages::v1::{CatalogRow, RecordingList, RecordingSummary, SegmentQuery};
 use model::Epoch;
 use recording::limits::FILE_BYTES_MAX;
-use recording::sessions::{Clip, Grouping};
+use recording::sessions::Clip;
 use recording::{
     Catalog, Content, Entry, LogStart, Outline, Recording, Segment, Timeline, packed, seal,
 };
 
 use crate::input::Position;
-use crate::response::{self, Recordings, Segments, Session};
-use crate::sessions::{self, Reports};
+use crate::response::{self, Recordings, Segments};
+use crate::sessions::Reports;
 use crate::{Error, Page};
 
 /// The position of a segment in its import.
@@ -47,7 +47,9 @@ impl From<ImportPosition> for SegmentQuery {
     }
 }
 
-fn summary(it: &RecordingSummary) -> response::RecordingSummary {
+/// The figures of a recording in a response.
+#[must_use]
+pub fn summary(it: &RecordingSummary) -> response::RecordingSummary {
     response::RecordingSummary {
         stream: it.stream.clone(),
         began: it.began_ms / 1_000,
@@ -81,19 +83,6 @@ pub fn summarize(
         recording: is_recorded,
         importing: false,
     })
-}
-
-/// A recording with its sessions, the oldest first. `None` if nothing is recorded.
-#[must_use]
-pub fn sessions(
-    stream: String,
-    timeline: &Timeline,
-    grouping: &Grouping,
-    is_recorded: bool,
-) -> Option<(response::RecordingSummary, Vec<Session>)> {
-    let shown = summary(&summarize(stream, timeline, is_recorded)?);
-    let all = grouping.sessions(timeline);
-    Some((shown, all.iter().map(sessions::show).collect()))
 }
 
 /// The names of a recording's segments, in order, or of those that a clip needs. `losses` says what the stores lack within some

@@ -17,6 +17,7 @@ use access::channel::ChannelName;
 use jobs::Definition;
 use model::{StreamKey, VhostName};
 use recording::Segment;
+use recording::sessions::{Clip, Which};
 
 pub use self::backup::Backup;
 pub use self::import::Import;
@@ -27,7 +28,6 @@ use crate::input::{
     Choice, ClientsQuery, Encoding, EventLogQuery, Files, PageQuery, StreamPath, StreamQuery, Text,
 };
 use crate::recordings::ImportPosition;
-use crate::sessions::SessionRequest;
 use crate::{Error, KeyChange, Page};
 
 /// A valid request.
@@ -84,7 +84,7 @@ pub enum Request {
         /// Whether the stores are asked about each recording while the catalog is incomplete.
         scan: bool,
     },
-    /// A recording with its sessions.
+    /// One recording.
     Recording(StreamKey),
     /// Starts or stops recording a stream.
     Record(StreamKey, bool),
@@ -92,12 +92,14 @@ pub enum Request {
     DeleteRecording(StreamKey),
     /// Stops expecting the missing media of a recording, or of all recordings.
     ForgetLosses(Option<StreamKey>),
-    /// Something about single sessions of a recording.
-    Session(StreamKey, SessionRequest),
+    /// Issues a [ticket](recording::sessions::Tickets) for a recording.
+    Ticket(StreamKey),
+    /// Stops recording a broadcast that is on air.
+    StopRecording(StreamKey, Which),
     /// Something about the broadcasts of a stream.
     Broadcast(StreamKey, BroadcastRequest),
-    /// The names of a recording's segments.
-    Segments(StreamKey, Option<recording::sessions::Clip>),
+    /// The names of the segments of a recording, or of one of its broadcasts.
+    Segments(StreamKey, Option<Which>, Option<Clip>),
     /// The file of a segment.
     Segment(StreamKey, Segment),
     /// Stores the request's body as a segment.
@@ -185,10 +187,7 @@ impl Request {
         {
             return Err(Error::Forbidden("a chat needs the admin token".into()));
         }
-        let is_export = matches!(
-            self,
-            Self::Segments(..) | Self::Segment(..) | Self::Session(_, SessionRequest::Get(..))
-        );
+        let is_export = matches!(self, Self::Segments(..) | Self::Segment(..));
         match is_export && !may_export {
             true => Err(Error::Forbidden(
                 "segments need the admin token, at a node of release 0.4.0 or later".into(),

@@ -130,7 +130,7 @@ impl Entry {
         let fitting = TABLE
             .iter()
             .filter_map(|it| Some((parameters(it.path, path)?.len(), it.path)));
-        // `/sessions/stop` is no session with the ID `stop`.
+        // A literal part of a path takes precedence over a parameter.
         let (_, template) = fitting.min().ok_or_else(|| no_route(path))?;
         let at_path = || TABLE.iter().filter(move |it| it.path == template);
         let method = if method == "HEAD" { "GET" } else { method };

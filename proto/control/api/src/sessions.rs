@@ -1,39 +1,13 @@
-//! The sessions of recordings.
+//! What origins report about the broadcasts of a recording, and tickets.
 
 use std::sync::Arc;
 
 use ledger::tables::Schema as _;
 use messages::v1::{RecordingList, SessionMarks};
 use model::StreamKey;
-use recording::broadcast::Visibility;
-use recording::sessions::{
-    Clip, Decisions, Grouping, Marks, NoSession, Selector, Session, Tickets, Title,
-};
+use recording::sessions::{Decisions, Grouping, Marks, Tickets};
 
-use crate::Error;
-use crate::response::{self, Ticket};
-
-/// A request about the sessions of a stream.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum SessionRequest {
-    /// One session with the names of its segments, or of those of a part.
-    Get(Selector, Option<Clip>),
-    /// Changes a session.
-    Change {
-        /// Which one.
-        selector: Selector,
-        /// Its new title.
-        title: Option<Title>,
-        /// Whether it is hidden from now on.
-        is_hidden: Option<bool>,
-    },
-    /// Deletes a session.
-    Delete(Selector),
-    /// Ends the session that is being recorded.
-    Stop,
-    /// Issues a [ticket](Tickets).
-    Ticket,
-}
+use crate::response::Ticket;
 
 /// What some origins together know about the sessions of a stream.
 #[derive(Clone, Debug, Default)]
@@ -99,31 +73,6 @@ impl Reports {
         self.tickets
             .iter()
             .any(|it| it.allows(&hash, &tokens, now_ms))
-    }
-}
-
-impl From<NoSession> for Error {
-    fn from(why: NoSession) -> Self {
-        match why {
-            NoSession::Unknown => Self::NotFound(why.to_string()),
-            NoSession::Ambiguous(_) => Self::Refused(why.to_string()),
-        }
-    }
-}
-
-/// A session in a list.
-#[must_use]
-pub fn show(session: &Session<'_>) -> response::Session {
-    let timeline = session.timeline();
-    response::Session {
-        id: session.id().0,
-        publishes: session.ids().iter().map(|it| it.0).collect(),
-        title: session.title.map(str::to_owned),
-        hidden: session.visibility == Visibility::Hidden,
-        private: session.visibility == Visibility::Private,
-        began: session.began_ms() / 1_000,
-        seconds: timeline.duration_ms() / 1_000,
-        bytes: timeline.bytes(),
     }
 }
 

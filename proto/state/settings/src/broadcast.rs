@@ -85,8 +85,13 @@ pub fn id_at(tables: &Tables, stream: &StreamKey, epoch: Epoch, wall_ms: u64) ->
     let recent = opened(tables, stream).take_while(|it| it.last_epoch() >= epoch);
     let mut rows = recent.filter(|it| it.has_epoch(epoch) && it.was_on_air(wall_ms));
     // A broadcast that began within the publish has another ID than its first epoch.
-    let row = rows.find(|it| it.began_ms <= wall_ms || it.id <= epoch)?;
-    Some(row.id)
+    let row = rows.find(|it| it.began_ms <= wall_ms || it.id <= epoch);
+    let row = row.or_else(|| {
+        let keys = tables.keys::<Broadcast>(&format!("{stream}\t1"));
+        let mut adopted = keys.filter_map(|key| tables.get::<Broadcast>(key).row);
+        adopted.find(|row| row.has_epoch(epoch) && row.was_on_air(wall_ms))
+    });
+    Some(row?.public_id())
 }
 
 /// Everything that decides who gets the stream's segments, and the newest entry that has changed it.
@@ -206,6 +211,10 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
     if stored.is_none() {
         // A session of 0.4.0 that is not continued needs no row.
         rows.retain(|it| it.has_epoch(seen.epoch));
+    }
+    for row in rows.iter_mut().filter(|row| row.has_epoch(seen.epoch)) {
+        let listed = tables.get::<Recording>(&stream.to_string()).row;
+        row.choose_id(before.as_ref(), &listed.unwrap_or_default());
     }
     rows.iter().for_each(|it| put(draft, stream, it));
     if rows

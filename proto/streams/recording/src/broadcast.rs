@@ -8,6 +8,7 @@
 
 mod codec;
 mod course;
+mod id;
 #[cfg(test)]
 mod tests;
 mod trim;
@@ -17,6 +18,7 @@ use std::ops::RangeInclusive;
 use model::{Epoch, Position};
 
 pub use self::course::{Clock, Observation, Terms, heartbeat_ms, label, observe};
+pub(crate) use self::id::long_id;
 pub use self::trim::{Bound, Part, Trim};
 pub use crate::label::{Label, Visibility};
 use crate::marks::Title;
@@ -31,8 +33,11 @@ const SKEW_MS: u64 = 3_600_000;
 /// The row of a broadcast. Times are milliseconds since 1970.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broadcast {
-    /// The first epoch; or, if the broadcast began within a publish, the entry that ended the previous broadcast.
+    /// The number of the broadcast in its Raft log: the first epoch; or, if the broadcast began within a publish, the entry that ended
+    /// the previous broadcast. Users see [`Self::public_id`].
     pub id: Epoch,
+    /// Another Raft log may have given the same number to a broadcast of the stream.
+    pub(crate) has_long_id: bool,
     /// The name of the Raft log that opened the broadcast; 0 for a row that was made of stored segments.
     pub log: u64,
     /// See [`Label`].
@@ -129,10 +134,20 @@ impl Broadcast {
     /// Who may get the recording.
     #[must_use]
     pub const fn visibility(&self) -> Visibility {
-        match (self.is_hidden, self.is_private) {
-            (true, _) => Visibility::Hidden,
-            (false, true) => Visibility::Private,
-            (false, false) => Visibility::Public,
+        if self.is_hidden {
+            Visibility::Hidden
+        } else {
+            self.unhidden_visibility()
+        }
+    }
+
+    /// Who may get the recording unless it is hidden.
+    #[must_use]
+    pub const fn unhidden_visibility(&self) -> Visibility {
+        if self.is_private {
+            Visibility::Private
+        } else {
+            Visibility::Public
         }
     }
 
@@ -168,12 +183,6 @@ impl Broadcast {
     pub fn had_no_encoder_between(&self, earlier: Epoch, later: Epoch) -> bool {
         let mut next = self.epochs.iter().skip_while(|it| **it != earlier);
         next.next().is_some() && next.next().is_none_or(|it| *it >= later)
-    }
-
-    /// Whether operators may use this ID. A publish that two broadcasts share names the earlier one.
-    #[must_use]
-    pub fn is_called(&self, id: Epoch) -> bool {
-        id == self.id || id > self.id && self.epochs.contains(&id)
     }
 
     /// `None` while a publish may still continue the broadcast. `log` is the name of the Raft log.

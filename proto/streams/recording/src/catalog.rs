@@ -28,6 +28,7 @@
 
 mod changes;
 mod codec;
+mod ids;
 mod imports;
 mod marks;
 mod numbers;

@@ -7,6 +7,7 @@ mod adoption;
 mod clip;
 mod compat;
 mod file_name;
+mod ids;
 mod renditions;
 #[cfg(test)]
 mod tests;
@@ -14,7 +15,6 @@ mod tickets;
 mod trimming;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,6 +46,8 @@ pub struct Grouping {
 #[derive(Clone, Debug)]
 pub struct Session<'a> {
     publishes: Vec<&'a [Entry]>,
+    /// Never empty.
+    ids: Vec<Epoch>,
     /// The stored broadcast, if there is one.
     pub broadcast: Option<&'a Broadcast>,
     /// The title that an operator has given it.
@@ -56,23 +58,8 @@ pub struct Session<'a> {
     pub is_last: bool,
 }
 
-/// How an operator names a session.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Selector {
-    /// The ID of its broadcast, or the epoch of any of its publishes.
-    pub id: Epoch,
-    /// When it began, in seconds since 1970. It decides only between sessions with the same ID.
-    pub began: Option<u64>,
-}
-
-/// Why a [`Selector`] names no session.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum NoSession {
-    /// No session has the ID.
-    Unknown,
-    /// Several have it. They began at these times.
-    Ambiguous(Vec<u64>),
-}
+/// How a user names a broadcast: by an ID, or `None` for the latest one.
+pub type Which = Option<Epoch>;
 
 fn publish_of(entries: &[Entry]) -> Publish {
     Publish::of(&entries[0].segment, &entries[entries.len() - 1].segment)
@@ -102,6 +89,7 @@ impl Grouping {
             if last == sessions.len() {
                 sessions.push(Session {
                     publishes: Vec::new(),
+                    ids: Vec::new(),
                     broadcast,
                     title: broadcast.map(|it| &*it.title).filter(|it| !it.is_empty()),
                     visibility: Visibility::Public,
@@ -122,6 +110,7 @@ impl Grouping {
         if let Some(last) = sessions.get_mut(last) {
             last.is_last = true;
         }
+        ids::assign(&mut sessions, decisions);
         sessions
     }
 
@@ -134,34 +123,11 @@ impl Grouping {
         row.or(segment.label().map(|it| (it.tag, None)))
     }
 
-    /// The newest session with this ID.
+    /// The session that a user means.
     #[must_use]
-    pub fn newest<'a>(&'a self, timeline: &'a Timeline, id: Epoch) -> Option<Session<'a>> {
-        self.sessions(timeline).into_iter().rfind(|it| it.has(id))
-    }
-
-    /// The session that an operator means.
-    ///
-    /// # Errors
-    /// There is none, or more than one.
-    pub fn select<'a>(
-        &'a self,
-        timeline: &'a Timeline,
-        selector: Selector,
-    ) -> Result<Session<'a>, NoSession> {
-        let mut found = self.sessions(timeline);
-        found.retain(|it| it.has(selector.id));
-        if found.len() > 1 {
-            let times = found.iter().map(|it| it.began_ms() / 1_000).collect();
-            let is_meant = |ms: u64| Some(ms / 1_000) == selector.began;
-            found.retain(|it| {
-                is_meant(it.began_ms()) || it.broadcast.is_some_and(|it| is_meant(it.began_ms))
-            });
-            if found.len() != 1 {
-                return Err(NoSession::Ambiguous(times));
-            }
-        }
-        found.pop().ok_or(NoSession::Unknown)
+    pub fn find<'a>(&'a self, timeline: &'a Timeline, which: Which) -> Option<Session<'a>> {
+        let mut sessions = self.sessions(timeline).into_iter();
+        sessions.find(|session| which.map_or(session.is_last, |id| session.is_called(id)))
     }
 
     /// What an audience may get of a recording, and whether that still has the last segment.
@@ -190,31 +156,6 @@ impl Grouping {
 }
 
 impl Session<'_> {
-    /// The ID of its broadcast, or else the epoch of its first publish.
-    #[must_use]
-    pub fn id(&self) -> Epoch {
-        let first = self.publishes[0][0].segment.epoch;
-        self.broadcast.map_or(first, |it| it.id)
-    }
-
-    /// One ID for each of its publishes. Each of them names the session.
-    #[must_use]
-    pub fn ids(&self) -> Vec<Epoch> {
-        // A publish that two broadcasts share names the earlier one.
-        let least = self.broadcast.map_or(Epoch(0), |it| it.id);
-        let epochs = self
-            .publishes
-            .iter()
-            .map(|it| it[0].segment.epoch.max(least));
-        let mut ids: Vec<Epoch> = epochs.collect();
-        ids.dedup();
-        ids
-    }
-
-    fn has(&self, id: Epoch) -> bool {
-        self.id() == id || self.ids().contains(&id)
-    }
-
     /// The epoch of its last publish.
     #[must_use]
     pub fn last_epoch(&self) -> Epoch {
@@ -241,17 +182,3 @@ impl Session<'_> {
         self.broadcast.is_none() && self.publishes[0][0].segment.label().is_none()
     }
 }
-
-impl fmt::Display for NoSession {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unknown => f.write_str("the recording has no session with this ID"),
-            Self::Ambiguous(times) => write!(
-                f,
-                "several sessions have this ID: also give began, which is one of {times:?}"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for NoSession {}

@@ -7,9 +7,9 @@ use audience::{Broadcast, Dimension, Summary};
 
 use super::{hours, rounded};
 
-/// One row for each broadcast. Each protocol and quality has two columns.
-pub(super) fn totals(all: &[Summary]) -> String {
-    let shares = all.iter().flat_map(|it| &it.shares);
+/// One row for each broadcast with its ID. Each protocol and quality has two columns.
+pub(super) fn totals(all: &[(u64, &Summary)]) -> String {
+    let shares = all.iter().flat_map(|(_, summary)| &summary.shares);
     let shares: BTreeSet<_> = shares.map(|it| (it.dimension, it.name.as_str())).collect();
     let heads = "stream,id,began,ended,seconds,peak,peak_at,average,hours_watched".split(',');
     let mut heads: Vec<_> = heads.map(str::to_owned).collect();
@@ -17,14 +17,14 @@ pub(super) fn totals(all: &[Summary]) -> String {
         let name = column(*dimension, name);
         heads.extend(["peak", "hours_watched"].map(|figure| text(&format!("{name}_{figure}"))));
     }
-    let rows = all.iter().map(|summary| {
+    let rows = all.iter().map(|(id, summary)| {
         let time_if = |is_known: bool, seconds| match is_known {
             true => time(seconds),
             false => String::new(),
         };
         let mut row = vec![
             text(&summary.stream),
-            summary.began.to_string(),
+            id.to_string(),
             time(summary.began),
             time_if(!summary.is_live, summary.seen_ms / 1_000),
             summary.seconds().to_string(),

@@ -188,22 +188,6 @@ pub struct RecordSwitch {
     pub record: bool,
 }
 
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[cfg_attr(test, schemars(extend("minProperties" = 1)))]
-pub struct SessionChange {
-    /// One line of at most 200 characters. Null or an empty text removes the title.
-    #[serde(
-        default,
-        skip_serializing_if = "Option::is_none",
-        deserialize_with = "line"
-    )]
-    #[cfg_attr(test, schemars(extend("nullable" = true)))]
-    pub title: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub hidden: Option<bool>,
-}
-
 /// A field that is absent stays as it is.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]

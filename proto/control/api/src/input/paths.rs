@@ -3,7 +3,8 @@
 use std::fmt;
 
 pub use access::channel::ChannelName;
-use model::url;
+use model::{Epoch, url};
+use recording::sessions::Which;
 
 use crate::Error;
 
@@ -22,10 +23,6 @@ pub(crate) trait InPath: fmt::Display + Sized {
 /// A stream, such as `live/a`.
 #[derive(Clone, Debug)]
 pub struct StreamPath(pub String);
-
-/// The ID of any publish of a session.
-#[derive(Clone, Copy, Debug)]
-pub struct SessionId(pub u64);
 
 /// The ID of a broadcast; `None` for the latest one.
 #[derive(Clone, Copy, Debug)]
@@ -76,23 +73,9 @@ impl InPath for StreamPath {
     }
 }
 
-impl fmt::Display for SessionId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
-
-impl InPath for SessionId {
-    fn read(text: &str) -> Result<Self, Error> {
-        let why = "expected the ID of a session, as /recordings lists it";
-        let id = String::read(text)?.parse().map(Self);
-        id.map_err(|_| Error::Invalid(why.to_owned()))
-    }
-
-    #[cfg(test)]
-    fn describe() -> serde_json::Value {
-        let text = "The ID of any publish of the session.";
-        serde_json::json!({"description": text, "schema": {"type": "integer", "minimum": 0}})
+impl BroadcastId {
+    pub(crate) fn which(self) -> Which {
+        self.0.map(Epoch)
     }
 }
 
@@ -118,7 +101,7 @@ impl std::str::FromStr for BroadcastId {
 
 impl InPath for BroadcastId {
     fn read(text: &str) -> Result<Self, Error> {
-        let why = "expected latest, or an ID as /broadcasts or /audience lists it";
+        let why = "expected latest, or an ID as /broadcasts lists it";
         text.parse().map_err(|_| Error::Invalid(why.to_owned()))
     }
 

@@ -154,18 +154,10 @@ pub struct RecordingsQuery {
     pub scan: bool,
 }
 
-#[derive(Debug, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-pub struct SessionQuery {
-    /// `began` of the session. It is needed only if recordings of two clusters were merged, and several sessions have the ID.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub began: Option<Number<0, { u64::MAX }>>,
-}
-
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct PartQuery {
-    /// Begin with the segment at this time of the recording or session.
+    /// Begin with the segment at this time of the recording or broadcast.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub from_ms: Option<Number<0, { u64::MAX }>>,
     /// Leave out the segments from this time on.

@@ -1,29 +1,24 @@
 //! The requests below `/broadcasts`.
 
-use model::Epoch;
 use recording::broadcast::Edit;
-use recording::sessions::Selector;
+use recording::sessions::Which;
 
 use super::invalid;
-use crate::broadcasts::{BroadcastRequest, Which};
-use crate::input::{BroadcastChange, BroadcastId, SessionQuery, StreamQuery, TrimChange};
+use crate::broadcasts::BroadcastRequest;
+use crate::input::{BroadcastChange, BroadcastId, StreamQuery, TrimChange};
 use crate::{Error, Request};
 
 pub(crate) fn one(
     id: BroadcastId,
-    (stream, query): &(StreamQuery, SessionQuery),
+    query: &StreamQuery,
     request: impl FnOnce(Which) -> BroadcastRequest,
 ) -> Result<Request, Error> {
-    let which = id.0.map(|id| Selector {
-        id: Epoch(id),
-        began: query.began.map(|it| it.0),
-    });
-    Ok(Request::Broadcast(stream.key()?, request(which)))
+    Ok(Request::Broadcast(query.key()?, request(id.which())))
 }
 
 pub(crate) fn change(
     id: BroadcastId,
-    query: &(StreamQuery, SessionQuery),
+    query: &StreamQuery,
     change: BroadcastChange,
 ) -> Result<Request, Error> {
     if change.title.is_none() && change.visibility.is_none() {
@@ -42,7 +37,7 @@ pub(crate) fn change(
 
 pub(crate) fn trim(
     id: BroadcastId,
-    query: &(StreamQuery, SessionQuery),
+    query: &StreamQuery,
     trim: &TrimChange,
 ) -> Result<Request, Error> {
     let (from_ms, to_ms) = (trim.from_ms.map_or(0, |it| it.0), trim.to_ms.map(|it| it.0));

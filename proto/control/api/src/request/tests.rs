@@ -26,7 +26,7 @@ fn a_refusal_names_its_cause() {
         ("GET /stream", 404, "openapi.json"),
         ("PUT /keys", 405, "GET, POST"),
         ("POST /channels/a/poster", 405, "takes: GET, PUT, DELETE"),
-        ("GET /sessions/stop", 405, "takes: POST"),
+        ("GET /broadcasts/9/stop-recording", 405, "takes: POST"),
         ("GET /streams/", 404, "no route"),
         ("GET /nodes/a", 404, "no route"),
         ("GET /nodes?a", 400, "\"a\" is unknown"),
@@ -137,12 +137,21 @@ fn a_refusal_names_its_cause() {
         ("GET /audience?format=csv&limit=5", 400, "is unknown"),
         ("GET /history?seconds=0", 400, "from 1 to 2592000"),
         ("GET /segments", 400, "stream is missing"),
-        ("DELETE /sessions/9", 400, "stream is missing"),
-        ("DELETE /sessions/all?stream=live/a", 400, "ID of a session"),
-        ("DELETE /sessions/?stream=live/a", 404, "no route"),
-        ("POST /sessions/9?stream=live/a {}", 400, "title, hidden"),
+        ("GET /broadcasts/9?stream=live/a&began=1", 400, "is unknown"),
+        ("DELETE /broadcasts/9", 400, "stream is missing"),
         (
-            r#"POST /sessions/9?stream=live/a {"title":"a\nb"}"#,
+            "DELETE /broadcasts/all?stream=live/a",
+            400,
+            "latest, or an ID",
+        ),
+        ("DELETE /broadcasts/?stream=live/a", 404, "no route"),
+        (
+            "POST /broadcasts/9?stream=live/a {}",
+            400,
+            "title, visibility",
+        ),
+        (
+            r#"POST /broadcasts/9?stream=live/a {"title":"a\nb"}"#,
             400,
             "one line",
         ),
@@ -339,7 +348,7 @@ proptest! {
 
     #[test]
     fn get_and_head_change_nothing(
-        path in "/(keys|kicks|bans|apps|recordings|segments|sessions|tickets|streams|clients)(/(log|stop|9|rotate|reload|deploy|rollback|a|%2F|%FF|)){0,3}(\\?(stream=live/a|\\PC{0,12}))?",
+        path in "/(keys|kicks|bans|apps|recordings|segments|broadcasts|tickets|streams|clients)(/(log|stop-recording|9|rotate|reload|deploy|rollback|a|%2F|%FF|)){0,3}(\\?(stream=live/a|\\PC{0,12}))?",
         body in r#"\PC{0,8}|\{"(name|key|record|grace|title|hidden)":(true|1|"a")\}"#,
     ) {
         crate::fuzzing::request(format!("{path}\n{body}").as_bytes());

@@ -20,10 +20,8 @@ pub struct Broadcasts {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Broadcast {
-    /// Unique among the broadcasts of the stream.
+    /// The ID in `/broadcasts`. For a broadcast that is not listed there, the ID equals `began`.
     pub id: u64,
-    /// The broadcast's ID in `/broadcasts`, which this route accepts, too. Null for a stream that has no channel and is not recorded.
-    pub broadcast: Option<u64>,
     pub stream: String,
     pub began: u64,
     pub ended: Option<u64>,

@@ -22,12 +22,14 @@ pub struct StoredBroadcasts {
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct StoredBroadcast {
-    /// Also names its session and its audience.
+    /// Unique among the broadcasts of the stream. `/audience` and `?publish=` take it, too.
     pub id: u64,
     pub stream: String,
     pub title: Option<String>,
     /// Who may get the recording.
     pub visibility: Word<Visibility>,
+    /// The visibility that undoes `hidden`. Null unless the broadcast is hidden.
+    pub unhidden_visibility: Option<Word<Visibility>>,
     pub state: Word<BroadcastState>,
     pub began: u64,
     /// When its last encoder was last seen.

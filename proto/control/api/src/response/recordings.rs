@@ -1,4 +1,4 @@
-//! Recordings, their sessions and their segments.
+//! Recordings and their segments.
 
 use serde::{Deserialize, Serialize};
 
@@ -35,8 +35,6 @@ pub struct RecordingSummary {
 pub struct Recording {
     #[serde(flatten)]
     pub summary: RecordingSummary,
-    /// The oldest first.
-    pub sessions: Vec<Session>,
     /// Nodes that have not answered. What only they know is missing.
     pub silent: Vec<String>,
 }
@@ -57,36 +55,6 @@ pub struct Deleted {
     pub segments: u64,
 }
 
-/// One publish, or several with short pauses between them.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
-pub struct Session {
-    /// Add `?publish=ID` to an address of the recording to get this session alone.
-    pub id: u64,
-    /// The IDs of its publishes. Each names the whole session.
-    pub publishes: Vec<u64>,
-    pub title: Option<String>,
-    /// Viewers get nothing of it.
-    pub hidden: bool,
-    /// Viewers need a link of the channel.
-    pub private: bool,
-    /// Seconds since 1970.
-    pub began: u64,
-    pub seconds: u64,
-    pub bytes: u64,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
-pub struct SessionSegments {
-    #[serde(flatten)]
-    pub session: Session,
-    #[serde(flatten)]
-    pub segments: Segments,
-}
-
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -95,18 +63,10 @@ pub struct Segments {
     pub segments: Vec<String>,
     /// More will follow.
     pub recording: bool,
-    /// The time of the first segment in the recording or session.
+    /// The time of the first segment in the recording or broadcast.
     pub offset_ms: u64,
     /// Describes media that no store has, and that may belong among these segments.
     pub missing: Option<String>,
-}
-
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[cfg_attr(test, derive(schemars::JsonSchema))]
-#[serde(default)]
-pub struct StoppedSession {
-    /// An ID of the session.
-    pub id: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

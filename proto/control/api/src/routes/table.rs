@@ -27,7 +27,6 @@ use crate::request::{
     audience, backup, broadcasts, channels, keys, optional_stream, recordings, rules,
 };
 use crate::response::{self, Done};
-use crate::sessions::SessionRequest;
 use crate::{ApiCall, Error, Import, Request, request};
 use settings::channel::Changes;
 use settings::poster::Slot;
@@ -301,7 +300,9 @@ routes! {
     GET "/recordings" ListRecordings { query((PageQuery<RECORDINGS_PAGE_MAX>, RecordingsQuery)) } -> response::Recordings
         => |it| Ok(Request::Recordings { page: it.query.0.into(), scan: it.query.1.scan });
 
-    /// A recording with its sessions
+    /// One recording
+    ///
+    /// `/broadcasts` lists its broadcasts.
     GET "/recordings/{*stream}" GetRecording { path(stream: StreamPath) } -> response::Recording
         => |it| Ok(Request::Recording(it.stream.key()?));
 
@@ -309,7 +310,7 @@ routes! {
     POST "/recordings/{*stream}" Record { path(stream: StreamPath) body(RecordSwitch) } -> response::RecordingState
         => |it| Ok(Request::Record(it.stream.key()?, it.body.record));
 
-    /// Delete a recording with all its sessions
+    /// Delete a recording with all its broadcasts
     DELETE "/recordings/{*stream}" DeleteRecording { path(stream: StreamPath) } -> response::Deleted
         => |it| Ok(Request::DeleteRecording(it.stream.key()?));
 
@@ -324,13 +325,13 @@ routes! {
         => |it| Ok(Request::Broadcast(it.query.0.key()?, BroadcastRequest::List(it.query.1.into())));
 
     /// One broadcast
-    GET "/broadcasts/{id}" GetStoredBroadcast { path(id: BroadcastId) query((StreamQuery, SessionQuery)) } -> response::StoredBroadcast
+    GET "/broadcasts/{id}" GetStoredBroadcast { path(id: BroadcastId) query(StreamQuery) } -> response::StoredBroadcast
         => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::Get);
 
     /// The chat and the polls of a broadcast
     ///
     /// Needs the admin token. Lines that a moderator has removed are not included.
-    GET "/broadcasts/{id}/chat" GetChat { path(id: BroadcastId) query((StreamQuery, SessionQuery)) } -> response::Chat
+    GET "/broadcasts/{id}/chat" GetChat { path(id: BroadcastId) query(StreamQuery) } -> response::Chat
         => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::Chat);
 
     /// Name a broadcast, or set who may get its recording
@@ -338,7 +339,7 @@ routes! {
     /// 409 for `private` while the broadcast is on air in public: make the channel private instead.
     POST "/broadcasts/{id}" ChangeBroadcast {
         path(id: BroadcastId)
-        query((StreamQuery, SessionQuery))
+        query(StreamQuery)
         body(BroadcastChange)
     } -> response::StoredBroadcast
         => |it| broadcasts::change(it.id, &it.query, it.body);
@@ -348,7 +349,7 @@ routes! {
     /// No media is removed. 409 for `to_ms` while the broadcast is on air.
     POST "/broadcasts/{id}/trim" TrimBroadcast {
         path(id: BroadcastId)
-        query((StreamQuery, SessionQuery))
+        query(StreamQuery)
         body(TrimChange)
     } -> response::StoredBroadcast
         => |it| broadcasts::trim(it.id, &it.query, &it.body);
@@ -358,57 +359,45 @@ routes! {
     /// Disconnects its encoder or fallback. The next publish is another broadcast, however soon it begins.
     POST "/broadcasts/{id}/end" EndBroadcast {
         path(id: BroadcastId)
-        query((StreamQuery, SessionQuery))
+        query(StreamQuery)
         body(NoFields)
     } -> response::StoredBroadcast
         => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::End);
 
+    /// Stop recording a broadcast
+    ///
+    /// The broadcast stays on air, and later broadcasts are recorded as before. 409 if the broadcast is not being recorded.
+    POST "/broadcasts/{id}/stop-recording" StopRecording {
+        path(id: BroadcastId)
+        query(StreamQuery)
+        body(NoFields)
+    } -> response::StoredBroadcast
+        => |it| Ok(Request::StopRecording(it.query.key()?, it.id.which()));
+
     /// Delete a broadcast with its recording and its chat
     ///
     /// 409 while it is on air.
-    DELETE "/broadcasts/{id}" DeleteBroadcast { path(id: BroadcastId) query((StreamQuery, SessionQuery)) } -> response::Deleted
+    DELETE "/broadcasts/{id}" DeleteBroadcast { path(id: BroadcastId) query(StreamQuery) } -> response::Deleted
         => |it| broadcasts::one(it.id, &it.query, BroadcastRequest::Delete);
 
-    /// A session with its segments, for an export
+    /// The segments of a broadcast, for an export
     ///
-    /// Needs the admin token.
-    GET "/sessions/{id}" GetSession { path(id: SessionId) query((StreamQuery, SessionQuery, PartQuery)) } -> response::SessionSegments
-        => |it| recordings::get_session(it.id, it.query);
-
-    /// Name a session, hide it from viewers, or show it again
-    ///
-    /// A field that is absent stays as it is.
-    POST "/sessions/{id}" ChangeSession {
-        path(id: SessionId)
-        query((StreamQuery, SessionQuery))
-        body(SessionChange)
-    } -> response::Session
-        => |it| recordings::change_session(it.id, &it.query, it.body);
-
-    /// Delete one session
-    ///
-    /// 409 while it is being recorded.
-    DELETE "/sessions/{id}" DeleteSession { path(id: SessionId) query((StreamQuery, SessionQuery)) } -> response::Deleted
-        => |it| recordings::session(it.id, &it.query, SessionRequest::Delete);
-
-    /// End the session that is being recorded
-    ///
-    /// The stream stays live, and the rest of its broadcast is not recorded. 409 if the stream is not being recorded.
-    POST "/sessions/stop" StopSession { query(StreamQuery) body(NoFields) } -> response::StoppedSession
-        => |it| Ok(Request::Session(it.query.key()?, SessionRequest::Stop));
+    /// Needs the admin token. `latest` is the latest broadcast that has a recording.
+    GET "/broadcasts/{id}/segments" ListBroadcastSegments { path(id: BroadcastId) query((StreamQuery, PartQuery)) } -> response::Segments
+        => |it| Ok(Request::Segments(it.query.0.key()?, Some(it.id.which()), recordings::clip(it.query.1)));
 
     /// Issue a ticket for playing and downloading a recording
     ///
-    /// With `?admin_ticket=TICKET`, every edge serves this recording over HTTP whatever the access rules say, including hidden sessions.
+    /// With `?admin_ticket=TICKET`, every edge serves this recording over HTTP whatever the access rules say, including hidden broadcasts.
     /// The ticket ends when the admin token is replaced.
     POST "/tickets" IssueTicket { query(StreamQuery) body(NoFields) } -> response::Ticket
-        => |it| Ok(Request::Session(it.query.key()?, SessionRequest::Ticket));
+        => |it| Ok(Request::Ticket(it.query.key()?));
 
     /// The segments of a recording, for an export
     ///
     /// Needs the admin token. 409 for a list of more than 50 days, and 503 for one that does not fit the origin's memory budget.
     GET "/segments" ListSegments { query((StreamQuery, PartQuery)) } -> response::Segments
-        => |it| Ok(Request::Segments(it.query.0.key()?, recordings::clip(it.query.1)));
+        => |it| Ok(Request::Segments(it.query.0.key()?, None, recordings::clip(it.query.1)));
 
     /// The file of a segment
     ///

@@ -57,6 +57,7 @@ impl Schema for Broadcast {
         put(&mut out, self.clock.zero_ms);
         let dates = self.earlier_dates.as_ref();
         put_some(&mut out, dates.map(|it| [*it.start(), *it.end()]));
+        put(&mut out, self.has_long_id.into());
         // A copy, because the vector has spare capacity and the row stays in memory.
         Bytes::copy_from_slice(&out)
     }
@@ -98,6 +99,7 @@ impl Schema for Broadcast {
             clock: take_all(bytes)
                 .map_or_else(Clock::default, |[id, zero_ms]| Clock { id, zero_ms }),
             earlier_dates: take_some(bytes).flatten().map(|[from, until]| from..=until),
+            has_long_id: take(bytes) == Some(1),
             id: Epoch(id),
             presence: variant(PRESENCES, presence),
             log,

@@ -82,16 +82,16 @@ impl World {
 
     fn label(&mut self, id: u64, title: Option<&str>, is_hidden: Option<bool>) {
         let (grouping, timeline) = self.view();
-        let session = grouping.newest(&timeline, Epoch(id)).unwrap();
+        let session = grouping.find(&timeline, Some(Epoch(id))).unwrap();
         let title = title.map(|it| it.parse().unwrap());
         let change = session.relabel(&timeline, title.as_ref(), is_hidden, false);
         let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
         marks.apply(&change, None).unwrap();
     }
 
-    fn delete(&mut self, id: u64, began: Option<u64>) {
+    fn delete(&mut self, id: u64) {
         let ((grouping, timeline), id) = (self.view(), Epoch(id));
-        let session = grouping.select(&timeline, Selector { id, began }).unwrap();
+        let session = grouping.find(&timeline, Some(id)).unwrap();
         let change = session.delete(&timeline, &self.catalog.recording, true);
         let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
         marks.apply(&change, None).unwrap();
@@ -104,7 +104,7 @@ fn a_short_pause_continues_a_session_unless_an_operator_has_ended_it() {
     let mut world = World::of([(5, 0), (6, 312), (7, 625), (8, 640)]);
     assert_eq!(world.shown(), [[5, 6], [7, 8]]);
     let (grouping, timeline) = world.view();
-    let joined = grouping.newest(&timeline, Epoch(6)).unwrap();
+    let joined = grouping.find(&timeline, Some(Epoch(6))).unwrap();
     assert_eq!(joined.id(), Epoch(5));
     assert_eq!(joined.timeline().duration_ms(), 24_000);
     assert_eq!(Grouping::default().sessions(&timeline).len(), 4);
@@ -171,7 +171,7 @@ fn a_deletion_makes_garbage_of_one_session_and_the_summary_follows() {
     let mut garbage = Vec::new();
     for id in [10, 20, 40, 49] {
         let revision = world.catalog.recording.revision();
-        world.delete(id, None);
+        world.delete(id);
         garbage.extend(publish(id, id * 1_000));
         assert_eq!(world.catalog.garbage(world.segments.clone()), garbage);
         let summary = world.catalog.recording.summary().unwrap();
@@ -193,7 +193,7 @@ fn a_deletion_covers_the_end_that_only_a_silent_origin_has() {
     };
     world.catalog.note_stored(&third);
     world.segments.truncate(1);
-    world.delete(5, None);
+    world.delete(5);
     assert_eq!(world.catalog.garbage([third]), [third]);
 }
 
@@ -203,16 +203,12 @@ fn sessions_of_two_logs_with_one_epoch_are_marked_apart() {
     // The second begins before the first would have ended: it was published faster than it plays.
     world.catalog = Catalog::default();
     world.segments = [publish(5, 0), publish(5, 8)].concat();
-    assert_eq!(world.shown(), [[5], [5]]);
-    let (grouping, timeline) = world.view();
-    let (id, began) = (Epoch(5), None);
-    assert_eq!(
-        grouping.select(&timeline, Selector { id, began }).err(),
-        Some(NoSession::Ambiguous(vec![NOW / 1_000, NOW / 1_000 + 8]))
-    );
+    let older = world.shown()[0][0];
+    assert_ne!(older, 5);
+    assert_eq!(world.shown(), [[older], [5]]);
     world.label(5, None, Some(true));
-    assert_eq!(world.shown(), [[5]]);
-    world.delete(5, Some(NOW / 1_000));
+    assert_eq!(world.shown().len(), 1);
+    world.delete(older);
     assert_eq!(world.catalog.garbage(world.segments.clone()), publish(5, 0));
     assert!(world.shown().is_empty());
 }

@@ -1,6 +1,5 @@
-//! `selvage audience`: the viewers of broadcasts.
+//! `selvage channel audience`: the viewers of broadcasts.
 
-use std::process::ExitCode;
 use std::time::Duration;
 
 use api::input::{BroadcastId, BroadcastsQuery, Choice, Format, FormatQuery, PageQuery, Text};
@@ -8,6 +7,7 @@ use api::response::{Broadcast, BroadcastSamples};
 use api::routes::{GetBroadcast, ListBroadcasts};
 use api::{ApiCall, Route as _};
 
+use crate::broadcast;
 use crate::columns::{table, text};
 use crate::inspect::cells;
 use crate::operate::{Admin, Listed};
@@ -22,16 +22,11 @@ const CSV_TIMEOUT: Duration = Duration::from_secs(10);
     Jobs, scripts, previews and players of a recording are not counted. Viewers behind a cache are counted only with http.cdn. \
     Time with a fallback counts as off air.")]
 pub(crate) struct Flags {
-    /// Only the broadcasts of this stream, such as live/a.
+    /// Channel, such as main, or stream, such as live/a. Without one, the broadcasts of all streams are listed.
+    #[arg(value_name = "CHANNEL", value_parser = broadcast::stream_path)]
     stream: Option<String>,
-    #[command(flatten)]
-    options: Options,
-}
-
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Options {
     /// Show one broadcast by protocol, by quality and over time: an ID from the list, or latest.
-    #[arg(long, value_name = "ID", value_parser = broadcast_id)]
+    #[arg(long, value_name = "ID", value_parser = broadcast::id)]
     broadcast: Option<BroadcastId>,
     /// Print CSV for spreadsheets.
     #[arg(long, conflicts_with = "json")]
@@ -40,28 +35,21 @@ pub(crate) struct Options {
     admin: Admin,
 }
 
-fn broadcast_id(text: &str) -> Result<BroadcastId, &'static str> {
-    text.parse()
-        .map_err(|_| "expected latest, or an ID from the list")
-}
-
-/// Runs `selvage audience`.
-pub(crate) fn main(flags: &Flags) -> ExitCode {
-    exit::run(run(flags.stream.as_deref(), &flags.options))
-}
-
 /// Prints the audience of one stream, or of all.
-pub(crate) async fn run(stream: Option<&str>, options: &Options) -> Result<(), Failure> {
-    let Options {
+pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
+    let Flags {
+        stream,
         broadcast,
         csv,
         admin,
-    } = options;
+    } = flags;
+    let stream = stream.as_deref();
     let format = || FormatQuery {
         format: csv.then_some(Choice(Format::Csv)),
     };
     if let Some(id) = *broadcast {
-        let why = "--broadcast needs a stream, as in: selvage audience live/a --broadcast latest";
+        let why =
+            "--broadcast needs a channel, as in: selvage channel audience main --broadcast latest";
         let stream = stream.ok_or_else(|| Failure::Usage(why.to_owned()))?;
         let route = GetBroadcast {
             id,
