@@ -226,7 +226,7 @@ impl Edge {
         let listed = OriginList::new(client.clone(), addresses.clone());
         let console = (config.http.console)
             .then(|| Console::new(&config.id, listed.clone(), &gate, &readers));
-        let library = Library::new(&listed, &budget);
+        let library = Library::new(&listed, gate.leased_settings().clone(), &budget);
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
         let tunnels = Tunnels::default();
@@ -257,7 +257,7 @@ impl Edge {
             crowds: http::Crowds::default(),
             chats: edge_cluster::chats::Chats::new(budget.clone()),
             leaving: Drain::new(),
-            recordings: Recordings::new(library.clone()),
+            recordings: Recordings::new(library),
             token_fingerprint: config.admin.fingerprint().into(),
             tunnels,
             channels: http::ChannelPages::new(gate.clone(), Posters::new(listed.clone(), &budget)),
@@ -280,7 +280,6 @@ impl Edge {
         let backend = Backend {
             operators: operators.clone(),
             origins: listed,
-            library,
             problems: problems.clone(),
         };
         let mut interface = operators.admin(backend.into_api());

@@ -61,7 +61,7 @@ pub struct Gate(Arc<Inner>);
 struct Inner {
     machine: Mutex<gate::Gate>,
     /// The copy of the followed tables that the machine knows.
-    settings: Mutex<Arc<Tables>>,
+    settings: edge_cluster::settings::Settings,
     in_force: watch::Receiver<Arc<InForce>>,
     /// What the rules are made of.
     config: watch::Sender<Arc<Access>>,
@@ -129,7 +129,7 @@ impl Gate {
         let policy = in_force.borrow_and_update().policy.clone();
         let inner = Arc::new(Inner {
             machine: Mutex::new(gate::Gate::new(policy, settings)),
-            settings: Mutex::default(),
+            settings: edge_cluster::settings::Settings::default(),
             in_force: in_force.clone(),
             config,
             changed: watch::Sender::default(),
@@ -281,7 +281,20 @@ impl Gate {
     /// This edge's copy of the [followed tables](settings::follow). The copy decides nothing: what it says about a channel is
     /// only for clients with a grant.
     pub fn settings(&self) -> Arc<Tables> {
-        self.0.settings.lock().clone()
+        self.0.settings.tables()
+    }
+
+    /// The same copy with its lease.
+    pub fn leased_settings(&self) -> &edge_cluster::settings::Settings {
+        &self.0.settings
+    }
+
+    /// An origin has answered a question that was sent at `asked`. See [`gate::Gate::set_contact`].
+    pub fn note_contact(&self, asked: Instant) {
+        let until = (asked + settings::lease::TERM).duration_since(self.0.began);
+        let now = self.now();
+        let was_cut_off = self.machine().set_contact(until, now);
+        self.0.changed.send_if_modified(|()| was_cut_off);
     }
 
     /// See [`settings::stage::has_ended`].
@@ -300,7 +313,7 @@ impl Gate {
         let now = self.now();
         // The machine is never behind the copy, so a grant that is reviewed after a read of the copy covers what was read.
         let is_less = change.apply(&mut self.machine(), now);
-        *self.0.settings.lock() = tables;
+        self.0.settings.set_tables(tables);
         self.0.changed.send_if_modified(|()| is_less);
     }
 

@@ -15,4 +15,5 @@ pub mod origins;
 pub mod peers;
 pub mod posters;
 pub mod replica;
+pub mod settings;
 pub mod streams;

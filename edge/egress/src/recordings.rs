@@ -10,7 +10,7 @@ use recording::broadcast::Part;
 use recording::{Entry, Format, Segment, Timeline, Version};
 
 use edge_access::{Delete, Grant, Play};
-use edge_cluster::library::{Audience, Exported, Found, Library, Loaded, Missing};
+use edge_cluster::library::{Exported, Found, Library, Loaded, Missing};
 use edge_config::prices;
 
 /// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
@@ -35,21 +35,26 @@ impl Recordings {
 
     /// A viewer may know the name of a segment from before its broadcast was closed, trimmed or deleted.
     async fn part(&self, grant: &Grant<Play>, segment: &Segment) -> Result<Part, Missing> {
-        match grant.audience() {
-            Audience::Operator => Ok(Part::default()),
-            audience @ (Audience::Viewer | Audience::Invited) => {
-                self.0.part_for(grant.stream(), segment, audience).await
-            }
-        }
+        self.0
+            .part_for(grant.stream(), segment, grant.audience())
+            .await
     }
 
-    /// Whether the grant still opens all frames of these entries. True if no origin answers.
+    /// Fails unless the grant still opens all frames of an entry.
+    async fn check(&self, grant: &Grant<Play>, entry: &Entry) -> Result<(), Missing> {
+        let part = self.part(grant, &entry.segment).await?;
+        (part.of_entry(*entry) == Some(*entry))
+            .then_some(())
+            .ok_or(Missing::Gone)
+    }
+
+    /// Whether the grant is known to open all frames of these entries. No operator hides a part of a VOD file, so it needs no lease.
     pub async fn withholds_none(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {
         for entry in entries {
-            match self.part(grant, &entry.segment).await {
-                Ok(part) if part.of_entry(*entry) == Some(*entry) => {}
-                Ok(_) | Err(Missing::Gone) => return false,
-                Err(_) => return true,
+            match self.check(grant, entry).await {
+                Ok(()) => {}
+                Err(Missing::Gone) => return false,
+                Err(_) => return self.find(grant).await.is_file,
             }
         }
         true
@@ -121,15 +126,11 @@ impl Recordings {
         Ok((loaded, part.of_segment(*segment)))
     }
 
-    /// A whole segment for a file, which takes only the frames of its timeline. See [`Library::load_part`].
-    pub async fn load_part(
-        &self,
-        grant: &Grant<Play>,
-        segment: &Segment,
-    ) -> Result<Loaded, Missing> {
-        self.part(grant, segment).await?;
+    /// The whole segment of an entry, for a file, which takes only the entry's frames. See [`Library::load_part`].
+    pub async fn load_part(&self, grant: &Grant<Play>, entry: &Entry) -> Result<Loaded, Missing> {
+        self.check(grant, entry).await?;
         self.0
-            .load_part(grant.stream(), segment, grant.account())
+            .load_part(grant.stream(), &entry.segment, grant.account())
             .await
     }
 

@@ -14,7 +14,6 @@ use node::problems::Problems;
 use node_admin::Api;
 
 use super::status::Operators;
-use edge_cluster::library::Library;
 use edge_cluster::operate::{self, CALL_TIMEOUT, Chosen, DEPLOY_TIMEOUT};
 
 /// The parts of an edge that the API uses. Clones are the same.
@@ -22,7 +21,6 @@ use edge_cluster::operate::{self, CALL_TIMEOUT, Chosen, DEPLOY_TIMEOUT};
 pub(crate) struct Backend {
     pub(crate) operators: Operators,
     pub(crate) origins: OriginList,
-    pub(crate) library: Library,
     pub(crate) problems: Problems,
 }
 
@@ -43,11 +41,6 @@ impl Backend {
             Ok(Request::ChangeKey(change)) => self.operators.change_key(change.clone()).await,
             // The body may have a secret.
             Err(error) if call.target.starts_with("/keys") => error.clone().into(),
-            Ok(Request::DeleteRecording(key)) => {
-                let reply = operate::within(CALL_TIMEOUT, self.pass_on(call)).await;
-                self.library.forget(key);
-                reply
-            }
             Ok(Request::Problems(stream, page)) => match self.ask_origin(call).await {
                 Some(reply) => reply,
                 None => {

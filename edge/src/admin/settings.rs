@@ -1,14 +1,16 @@
 //! Keeps this edge's copy of the [followed tables](settings::follow), and carries out bans.
 //!
-//! The edge follows one origin at a time. While no origin answers, the last copy stays valid.
+//! The edge follows one origin at a time, and renews its [lease](settings::lease) there. While no origin answers, the last copy stays
+//! valid for running live streams.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use access::gate::Knowledge;
 use fabric::v1::access_client::AccessClient;
 use fabric::v1::settings_client::SettingsClient;
-use fabric::v1::{AccessBan, AccessChanged, SettingsRows, SettingsWanted};
+use fabric::v1::{AccessBan, AccessChanged, SettingsHolder, SettingsRows, SettingsWanted};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use ledger::tables::Path;
@@ -20,9 +22,11 @@ use node::origins::OriginList;
 use node::resolve::Addresses;
 use relay::route::preference;
 use settings::follow::{Message, Receiver, Row};
+use settings::lease::{RENEW_EVERY, RENEW_TIMEOUT};
 use settings::{Tables, position};
 use tokio::sync::{Mutex, mpsc, watch};
 use tokio::time::Instant;
+use tonic::Code;
 use tonic::transport::Channel;
 use tracing::{Level, debug};
 
@@ -49,6 +53,9 @@ const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long the edge stays with an origin that is behind the cluster. All origins are while there is no leader.
 const BEHIND_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The edge tries another origin after so many refused renewals in a row.
+const REFUSALS_MAX: u32 = 2;
+
 /// See the [module](self).
 pub(crate) struct Follower {
     setup: LinkSetup,
@@ -58,6 +65,8 @@ pub(crate) struct Follower {
     requests: Mutex<mpsc::Receiver<ToOrigin>>,
     /// The position of the gate's copy.
     entry: watch::Sender<u64>,
+    /// The copy is from an origin that grants leases, so it has the rows about recordings.
+    has_all_tables: AtomicBool,
 }
 
 /// How far the edge has come with the bans.
@@ -74,6 +83,7 @@ struct Update {
     tables: Arc<Tables>,
     is_behind: bool,
     is_read_only: bool,
+    grants_leases: bool,
     /// The time by the clock that the ends of bans refer to, in seconds.
     now: u64,
 }
@@ -81,6 +91,8 @@ struct Update {
 type Updates = BoxStream<'static, Result<Update, tonic::Status>>;
 
 type Client = AccessClient<Timed<Channel>>;
+
+type Connection = (Timed<Channel>, Updates);
 
 impl Follower {
     pub(crate) fn new(
@@ -96,6 +108,7 @@ impl Follower {
             bans: Mutex::default(),
             requests: Mutex::new(requests),
             entry: watch::Sender::default(),
+            has_all_tables: AtomicBool::new(false),
         }
     }
 
@@ -109,9 +122,11 @@ impl Follower {
                     let foreign = self.setup.origins.following().until_foreign(&address);
                     Ok((self.connect(address).await?, foreign))
                 },
-                |((client, updates), foreign)| async {
+                |((channel, updates), foreign): (Connection, _)| async {
+                    let (channel, received) = (channel, watch::Sender::default());
                     let ended = tokio::select! {
-                        ended = self.follow(client, updates) => ended,
+                        ended = self.follow(AccessClient::new(channel.clone()), updates, &received) => ended,
+                        ended = self.renew(channel.clone(), received.subscribe()) => ended,
                         why = foreign => Err(why),
                     };
                     self.gate.set_read_only(false);
@@ -121,22 +136,64 @@ impl Follower {
             .await;
     }
 
-    async fn connect(&self, address: Address) -> Result<(Client, Updates), Failure> {
+    async fn connect(&self, address: Address) -> Result<Connection, Failure> {
         let (channel, copy) = (
             self.setup.client.dial(&address).await?,
             self.gate.settings(),
         );
-        let have = position(&copy).unwrap_or_default().0;
+        let have = position(&copy).filter(|_| self.has_all_tables.load(Ordering::Relaxed));
+        let have = have.unwrap_or_default().0;
         let mut client = SettingsClient::new(channel.clone())
             .max_decoding_message_size(fabric::GRPC_MESSAGE_MAX);
         let rows = client.follow(SettingsWanted { have }).await?.into_inner();
         let mut receiver = Receiver::new(copy);
         let update = move |rows| std::future::ready(Ok(receive(&mut receiver, rows)));
         let updates = rows.try_filter_map(update).boxed();
-        Ok((AccessClient::new(channel), updates))
+        Ok((channel, updates))
     }
 
-    async fn follow(&self, client: Client, mut updates: Updates) -> Result<(), Failure> {
+    /// Renews the lease until the origin fails. `received` is the position that this origin has sent.
+    async fn renew(
+        &self,
+        channel: Timed<Channel>,
+        mut received: watch::Receiver<u64>,
+    ) -> Result<(), Failure> {
+        let (mut client, mut refusals) = (SettingsClient::new(channel), 0);
+        while refusals < REFUSALS_MAX {
+            let (asked, edge) = (Instant::now(), self.setup.edge.to_string());
+            let renewal = async {
+                let lease = match client.renew(SettingsHolder { edge }).await {
+                    Err(status) if status.code() == Code::Unimplemented => return Ok(None),
+                    answer => answer?.into_inner(),
+                };
+                let _ = received
+                    .wait_for(|position| *position >= lease.position)
+                    .await;
+                Ok::<_, Failure>(Some(lease))
+            };
+            let renewal = tokio::time::timeout(RENEW_TIMEOUT, renewal).await;
+            match renewal.map_err(|_| "the origin does not renew the lease in time")?? {
+                Some(lease) if lease.position > 0 => {
+                    refusals = 0;
+                    self.gate
+                        .leased_settings()
+                        .renew(asked, lease.token_fingerprint);
+                }
+                Some(_) => refusals += 1,
+                None => {}
+            }
+            self.gate.note_contact(asked);
+            tokio::time::sleep_until(asked + RENEW_EVERY).await;
+        }
+        Err("the origin grants no lease".into())
+    }
+
+    async fn follow(
+        &self,
+        client: Client,
+        mut updates: Updates,
+        received: &watch::Sender<u64>,
+    ) -> Result<(), Failure> {
         let mut requests = self.requests.lock().await;
         let mut leave_at = None;
         loop {
@@ -155,6 +212,7 @@ impl Follower {
                         return Err("the origin is behind what this edge knows".into());
                     }
                     self.apply(&update, &mut *self.bans.lock().await);
+                    received.send_replace(*self.entry.borrow());
                 }
                 () = leave => return Err("the origin is behind the cluster".into()),
                 Some(request) = requests.recv() => {
@@ -167,6 +225,11 @@ impl Follower {
     fn apply(&self, update: &Update, bans: &mut Bans) {
         let is_first = position(&self.gate.settings()).is_none();
         let entry = position(&update.tables).unwrap_or_default().0;
+        self.has_all_tables
+            .store(update.grants_leases, Ordering::Relaxed);
+        if !update.grants_leases {
+            self.gate.leased_settings().end_lease();
+        }
         self.gate.set_settings(update.tables.clone());
         self.entry.send_replace(entry);
         debug!(entry, "the settings are up to date");
@@ -215,6 +278,7 @@ fn receive(receiver: &mut Receiver, message: SettingsRows) -> Option<Update> {
         tables,
         is_behind: message.is_behind,
         is_read_only: message.is_read_only,
+        grants_leases: message.grants_leases,
         now: message.now,
     })
 }

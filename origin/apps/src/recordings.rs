@@ -7,20 +7,21 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fabric::convert;
 use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::{RecordingNamesQuery, RecordingOrder, RecordingOrders, RecordingQuery};
+use fabric::v1::{RecordingOrder, RecordingOrders, RecordingQuery};
 use model::{AppInstance, StreamKey};
 use node::origins::{Origin, ask_all};
 use node::task::boxed;
+use node_recordings::Wanted;
 use parking_lot::{Mutex, MutexGuard};
 use recording::Timeline;
-use recording::sessions::{Audience, Grouping};
+use recording::listing::Listing;
+use recording::sessions::Audience;
 use tokio::sync::watch;
 use tonic::Status;
 
 use origin_raft::RaftHandle;
-use origin_recorder::Elsewhere;
+use origin_recorder::ClusterReader;
 
 /// How long origins may take.
 const PATIENCE: Duration = Duration::from_secs(3);
@@ -34,6 +35,7 @@ type Client = RecordingsClient<Origin>;
 #[derive(Clone)]
 pub(super) struct Recordings {
     raft: RaftHandle,
+    cluster: ClusterReader,
     at: AppInstance,
     /// Streams that have just ended. Scripts use their recordings at once, before the last segment is stored.
     ended: Arc<Mutex<VecDeque<(StreamKey, Instant)>>>,
@@ -50,6 +52,7 @@ pub(super) struct Turn {
 impl Recordings {
     pub(super) fn new(raft: RaftHandle, at: AppInstance) -> Self {
         Self {
+            cluster: ClusterReader::new(raft.clone()),
             raft,
             at,
             ended: Arc::default(),
@@ -93,11 +96,11 @@ impl Recordings {
             .extend(self.key(name).map(|key| (key, Instant::now())));
     }
 
-    /// The origins, once they have carried out what the script has ordered and have stored the end of this stream.
-    async fn settled(&self, key: &StreamKey) -> Elsewhere {
+    /// Lists a recording once the origins have carried out the script's orders, and have stored the end of this stream.
+    async fn settled(&self, key: &StreamKey, wanted: &Wanted) -> Listing {
         self.until_ordered().await;
         self.until_stored(key).await;
-        Elsewhere::new(self.raft.clone())
+        self.cluster.list(key, wanted).await
     }
 
     /// If a stream has just ended, waits for its last segment.
@@ -109,20 +112,8 @@ impl Recordings {
     }
 
     async fn is_recorded(&self, key: &StreamKey) -> bool {
-        let is_recording = |mut client: Client| async move {
-            let query = RecordingQuery {
-                key: Some(key.into()),
-                since_ms: u64::MAX,
-                ..RecordingQuery::default()
-            };
-            let first = client.list(query).await?.into_inner().message().await?;
-            Ok(first.is_some_and(|list| list.recording))
-        };
-        self.everywhere(is_recording).await.contains(&true)
-    }
-
-    fn origins(&self) -> Vec<Origin> {
-        Elsewhere::new(self.raft.clone()).origins()
+        let answers = self.cluster.reader().ask(key, &Wanted::STATE).await;
+        answers.state.is_recorded
     }
 
     /// Asks all origins, and returns the successful answers.
@@ -130,7 +121,7 @@ impl Recordings {
     where
         F: Future<Output = Result<T, Status>> + Send,
     {
-        let answers = ask_all(self.origins(), PATIENCE, move |it| {
+        let answers = ask_all(self.cluster.origins(), PATIENCE, move |it| {
             boxed(ask(Client::new(it)))
         });
         answers.await.into_iter().flat_map(|(_, it)| it).collect()
@@ -141,24 +132,19 @@ impl Recordings {
         StreamKey::at_path(self.at.vhost.clone(), &path).ok()
     }
 
-    /// What viewers without a link get of a recording. Scripts pass on to viewers what they learn.
-    fn for_viewers(&self, key: &StreamKey, timeline: Timeline) -> Arc<Timeline> {
-        let tables = self.raft.tables();
-        // Each publish of a hidden session of 0.4.0 has a mark, so sessions need not be joined.
-        let grouping = Grouping {
-            decisions: settings::broadcast::decisions(&tables, key).0.into(),
-            gap_ms: 0,
-        };
-        grouping
-            .for_audience(&Arc::new(timeline), Audience::Viewer)
+    /// What viewers without a link get of a recording so far. Scripts pass on to viewers what they learn.
+    async fn public_so_far(&self, key: &StreamKey) -> Arc<Timeline> {
+        let listing = self.settled(key, &Wanted::OUTLINE.with_open()).await;
+        listing
+            .grouping
+            .for_audience(&listing.newest, Audience::Viewer)
             .0
     }
 
     /// Seconds and bytes of a recording; `None` if there is none.
     pub(super) async fn measure(&self, name: &str) -> Option<(f64, f64)> {
         let key = self.key(name)?;
-        let timeline = self.settled(&key).await.timeline_so_far(&key).await;
-        let timeline = self.for_viewers(&key, timeline);
+        let timeline = self.public_so_far(&key).await;
         timeline.entries().first()?;
         #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
         let (seconds, bytes) = (
@@ -189,9 +175,7 @@ impl Recordings {
         // A script that starts again after a takeover repeats its order, and must not lose what it has recorded.
         if mode == "record" && !was_ordered {
             self.until_stored(&key).await;
-            let earlier = Elsewhere::new(self.raft.clone())
-                .timeline_so_far(&key)
-                .await;
+            let earlier = self.cluster.timeline_so_far(&key).await;
             if !earlier.entries().is_empty() && !self.is_recorded(&key).await {
                 self.delete(&key).await;
             }
@@ -221,22 +205,12 @@ impl Recordings {
 
     /// The streams of the cluster that have a recording.
     async fn keys(&self) -> BTreeSet<StreamKey> {
-        let list = |mut client: Client| async move {
-            let mut lists = client.names(RecordingNamesQuery {}).await?.into_inner();
-            let mut keys = Vec::new();
-            while let Some(list) = lists.message().await? {
-                keys.extend(list.keys);
-            }
-            Ok(keys)
-        };
-        let keys = self.everywhere(list).await.into_iter().flatten();
-        keys.filter_map(|key| convert::key(Some(key), "key").ok())
-            .collect()
+        self.cluster.reader().streams().await.0
     }
 
     /// Returns whether an origin has confirmed it.
     async fn delete(&self, key: &StreamKey) -> bool {
-        let answers = ask_all(self.origins(), PATIENCE, |origin| {
+        let answers = ask_all(self.cluster.origins(), PATIENCE, |origin| {
             // An open connection would deliver the call after a partition, when the stream may have a later recording.
             let mut client = Client::new(origin.with_own_connection());
             let query = RecordingQuery {

@@ -1,7 +1,5 @@
 //! What operators decide at an origin for all edges: keys and bans.
 
-use std::time::Duration;
-
 use api::live::{check_confirmed, refuse_ban};
 use api::response::{Bans, IssuedKey, Keys};
 use api::{ClientId, Error, KeyChange};
@@ -9,34 +7,21 @@ use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
 use fabric::v1::node_question::Kind;
 use fabric::v1::{AccessBan, AccessChange};
-use reports::{ANSWER_TIMEOUT, Survey};
+use reports::Survey;
 use tonic::Request;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided};
+use super::log::Log;
+use super::log::{CHANGE_TIMEOUT, decided};
+use origin_service::reports::Reports;
 
-/// How long a list waits for the log. After that it shows what this origin knows.
-const LOG_TIMEOUT: Duration = Duration::from_secs(3);
+#[derive(Clone)]
+pub(super) struct Access {
+    pub(super) log: Log,
+    pub(super) reports: Reports,
+    pub(super) service: origin_service::access::Service,
+}
 
-/// The same without a leader or with a failing disk. Such an outage lasts, and operators need the lists during it.
-const OUTAGE_TIMEOUT: Duration = Duration::from_millis(300);
-
-impl Running {
-    /// Waits until this origin knows the changes that were acknowledged, also by other origins.
-    pub(super) async fn catch_up(&self) {
-        let (mut lead, mut disk) = (self.lead.clone(), self.raft.disk_fault());
-        let outage = async {
-            tokio::time::sleep(OUTAGE_TIMEOUT).await;
-            tokio::select! {
-                _ = lead.wait_for(|it| it.leader.is_none()) => {}
-                _ = disk.wait_for(Option::is_some) => {}
-            }
-        };
-        tokio::select! {
-            _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()) => {}
-            () = outage => {}
-        }
-    }
-
+impl Access {
     /// Refuses clients for a time. Unless `newcomers_only`, all edges disconnect them.
     pub(super) async fn ban(
         &self,
@@ -55,7 +40,7 @@ impl Running {
     }
 
     pub(super) async fn bans(&self) -> Result<Bans, Error> {
-        let tables = self.settings().await?;
+        let tables = self.log.settings().await?;
         Ok(api::state::bans(&tables, node::clock::now_ms() / 1_000))
     }
 
@@ -106,7 +91,7 @@ impl Running {
     }
 
     pub(super) async fn keys(&self) -> Result<Keys, Error> {
-        let tables = self.settings().await?;
+        let tables = self.log.settings().await?;
         Ok(api::keys::list(&tables))
     }
 
@@ -124,8 +109,8 @@ impl Running {
 
     /// Returns the edges that have not confirmed the change.
     pub(super) async fn change(&self, asked: AccessChange) -> Result<Vec<String>, Error> {
-        let change = self.access.change(Request::new(asked));
-        let changed = decided(CHANGE_TIMEOUT + ANSWER_TIMEOUT, change).await?;
+        let change = self.service.change(Request::new(asked));
+        let changed = decided(CHANGE_TIMEOUT + settings::lease::LAPSED_AFTER, change).await?;
         Ok(changed.into_inner().unconfirmed)
     }
 }

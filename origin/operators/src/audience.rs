@@ -13,13 +13,13 @@ use model::Epoch;
 use node::clock::{Steps, now_ms};
 use recording::broadcast::Presence;
 use reports::Survey;
-use tokio::sync::watch;
 use tokio::time::MissedTickBehavior;
 use tracing::debug;
 
-use super::Operators;
-use super::running::Running;
-use origin_raft::Leadership;
+use super::log::Log;
+use origin_raft::RaftHandle;
+use origin_recorder::Recorder;
+use origin_service::reports::Reports;
 
 /// While nothing is on air or watched, edges are asked at every fifth count only, for viewers of recordings.
 const IDLE_COUNTS: u64 = 5;
@@ -27,24 +27,30 @@ const IDLE_COUNTS: u64 = 5;
 /// The pause before a new leader tries its read barrier again.
 const BARRIER_AGAIN: Duration = Duration::from_millis(200);
 
-impl Operators {
+#[derive(Clone)]
+pub(super) struct Audience {
+    pub(super) log: Log,
+    pub(super) raft: RaftHandle,
+    pub(super) reports: Reports,
+    pub(super) recorder: Recorder,
+}
+
+impl Audience {
     /// Runs until the origin ends. A publish within `gap` after a broadcast continues that broadcast.
-    pub async fn count_audience(self, mut lead: watch::Receiver<Leadership>, gap: Duration) {
-        let Ok(running) = self.running() else { return };
-        while lead.wait_for(|it| it.here).await.is_ok() {
+    pub(super) async fn count_for_ever(&self, gap: Duration) {
+        let mut lead = self.log.lead.clone();
+        while lead.wait_for(|lead| lead.here).await.is_ok() {
             tokio::select! {
                 biased;
                 // A tracker must not outlive its term: the next leader continues the same rows.
-                _ = lead.wait_for(|it| !it.here) => {}
-                () = running.track_audience(gap) => return,
+                _ = lead.wait_for(|lead| !lead.here) => {}
+                () = self.track_audience(gap) => return,
             }
         }
     }
-}
 
-impl Running {
     pub(super) async fn audience(&self, request: AudienceRequest) -> Result<ApiReply, Error> {
-        self.catch_up().await;
+        self.log.catch_up().await;
         let tables = self.raft.tables();
         let shown = node::task::spawn_blocking(move || request.answer(&tables, now_ms())).await;
         let shown = shown.map_err(|error| Error::Unavailable(error.to_string()))?;
@@ -59,7 +65,7 @@ impl Running {
     /// Gives the audience the IDs of the stored broadcasts.
     fn name_broadcasts(&self, observation: &mut Observation) {
         let (tables, now_ms) = (self.raft.tables(), now_ms());
-        let log = self.recordings.recorder().broadcasts().setup().log;
+        let log = self.recorder.broadcasts().setup().log;
         for (name, published) in &mut observation.streams {
             let key = origin_recorder::stream_named(name);
             let Some(row) = key.and_then(|it| settings::broadcast::newest(&tables, &it)) else {

@@ -8,19 +8,18 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use api::response::{self, Base64, Snapshot, StoredSegments, StoredStreams};
-use api::{ApiCall, ApiReply, Backup, Error, Page, Route as _, routes};
-use fabric::GRPC_MESSAGE_MAX;
-use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::recordings_server::Recordings as _;
-use fabric::v1::{RecordingNames, RecordingNamesQuery};
-use futures_util::TryStreamExt as _;
+use api::{ApiCall, ApiReply, Backup, Content, Error, Page, Route as _, routes};
+use fabric::v1::operate_client::OperateClient;
 use model::{StreamKey, VhostName};
 use node::admin::VERSION;
-use node::task::boxed;
+use node_recordings::Wanted;
 use tracing::info;
 
-use self::snapshots::Snapshots;
-use super::running::{ORIGIN_TIMEOUT, Running};
+pub(super) use self::snapshots::Snapshots;
+use super::recordings::check_listed;
+use origin_raft::RaftHandle;
+use origin_recorder::ClusterReader;
+use origin_recorder::Recorder;
 
 /// Bytes of the state or of a file in one response.
 const PART_BYTES: usize = 4 << 20;
@@ -28,25 +27,14 @@ const PART_BYTES: usize = 4 << 20;
 /// How long a page of segments waits for the index of its recording. An edge waits for 20 s, and the command asks five times.
 const INDEX_TIMEOUT: Duration = Duration::from_secs(12);
 
-/// What an origin has for backups.
-pub struct Backups {
-    /// The folder of the files that deployed applications write.
-    apps: PathBuf,
-    snapshots: Snapshots,
-}
+/// How long another origin may take for a whole request of the API. An edge waits for 20 s.
+const ORIGIN_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// A part of the state or of a file.
 #[derive(Clone)]
 struct Part {
     data: Vec<u8>,
     is_last: bool,
-}
-
-impl Backups {
-    pub fn new(apps: PathBuf) -> Self {
-        let snapshots = Snapshots::default();
-        Self { apps, snapshots }
-    }
 }
 
 impl Part {
@@ -58,17 +46,25 @@ impl Part {
     }
 }
 
-impl Running {
+#[derive(Clone)]
+pub(super) struct Backups {
+    pub(super) raft: RaftHandle,
+    pub(super) recorder: Recorder,
+    pub(super) reader: ClusterReader,
+    /// The folder of the files that deployed applications write.
+    pub(super) files: PathBuf,
+    pub(super) snapshots: Snapshots,
+}
+
+impl Backups {
     pub(super) async fn backup(&self, request: Backup, call: ApiCall) -> Result<ApiReply, Error> {
         if let Some(origin) = request.origin().filter(|it| *it != self.raft.name()) {
             return self.ask_origin(origin, call.target).await;
         }
-        let apps = self.backups.apps.clone();
+        let apps = self.files.clone();
         Ok(match request {
             Backup::Begin => routes::TakeSnapshot::reply(self.take_snapshot().await?),
-            Backup::State { id, part, .. } => {
-                self.backups.snapshots.part(&id, part).await?.into_reply()
-            }
+            Backup::State { id, part, .. } => self.snapshots.part(&id, part).await?.into_reply(),
             Backup::Streams(page) => {
                 routes::ListStoredStreams::reply(self.stored_streams(&page).await?)
             }
@@ -79,7 +75,7 @@ impl Running {
                 page,
             } => {
                 if compare {
-                    self.recordings.recorder().repair().check(&stream);
+                    self.recorder.repair().check(&stream);
                 }
                 routes::ListStoredSegments::reply(self.stored_segments(&stream, open, &page).await?)
             }
@@ -96,7 +92,7 @@ impl Running {
         self.raft.barrier().await?;
         let (state, status) = (self.raft.state().await?, self.raft.status(false).await?);
         let entry = state.index().0;
-        let id = self.backups.snapshots.keep(state)?;
+        let id = self.snapshots.keep(state)?;
         info!(entry, "a backup reads the state of the Raft log");
         let origins: Vec<_> = status.members.into_iter().map(|it| it.name).collect();
         Ok(Snapshot {
@@ -116,46 +112,38 @@ impl Running {
     ) -> Result<StoredSegments, Error> {
         // The catalog is read first, so that it has no segment that the stores have received after their listing.
         let expected = match open && page.after.is_empty() {
-            true => self.recordings.recorder().repair().expected(key).await?,
+            true => self.recorder.repair().expected(key).await?,
             false => None,
         };
-        let query = api::backup::query(page, open);
-        let (lists, silent) = self.indexed_lists(key, query, INDEX_TIMEOUT).await?;
+        let (since_ms, enough) = api::backup::extent(page);
+        let wanted = Wanted {
+            enough: Some(enough),
+            with_open: open,
+            ..Wanted::segments(since_ms..u64::MAX)
+        };
+        let answers = self
+            .reader
+            .reader()
+            .ask_indexed(key, &wanted, INDEX_TIMEOUT)
+            .await;
+        check_listed(&answers.state)?;
+        let rows = settings::broadcast::rows(&self.raft.tables(), key);
         Ok(StoredSegments {
             expected: expected.map(|it| Base64(it.encode())),
-            ..api::backup::segments(&lists, &silent, page)
+            ..api::backup::segments(answers, &rows, page)
         })
     }
 
     /// The streams of the catalog and of all stores, and the live ones: their first segment may not be stored yet.
     async fn stored_streams(&self, page: &Page) -> Result<StoredStreams, Error> {
         self.raft.barrier().await?;
-        let others = self.others(ORIGIN_TIMEOUT, |origin| {
-            boxed(async move {
-                let mut origin =
-                    RecordingsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
-                let names = origin.names(RecordingNamesQuery {}).await?;
-                names.into_inner().try_collect::<Vec<_>>().await
-            })
-        });
-        let own = async {
-            let query = tonic::Request::new(RecordingNamesQuery {});
-            let names = self.recordings.names(query).await?;
-            names.into_inner().try_collect().await
-        };
-        let (own, others) = tokio::join!(own, others);
-        let (mut names, mut silent): (Vec<RecordingNames>, _) = (own?, Vec::new());
-        for (origin, answer) in others {
-            match answer {
-                Ok(more) => names.extend(more),
-                Err(_) => silent.push(origin),
-            }
-        }
-        let stored = names.into_iter().flat_map(|it| it.keys);
-        let stored = stored.filter_map(|key| StreamKey::try_from(key).ok());
+        let (stored, silent) = self.reader.reader().streams().await;
         let live = self.raft.streams(usize::MAX).await?.into_iter();
-        let lost = self.recordings.recorder().repair().streams_with_losses();
-        let all = stored.chain(live.map(|(key, _)| key)).chain(lost);
+        let lost = self.recorder.repair().streams_with_losses();
+        let all = stored
+            .into_iter()
+            .chain(live.map(|(key, _)| key))
+            .chain(lost);
         let all: BTreeSet<_> = all
             .filter(|key| key.at.vhost == VhostName::default_vhost())
             .map(|key| key.canonical())
@@ -168,12 +156,23 @@ impl Running {
         let mut others = self.raft.others().await.into_iter();
         let found = others.find(|it| it.name() == origin);
         let found = found.ok_or_else(|| Error::NotFound("there is no such origin".into()))?;
-        let call = ApiCall {
-            may_export: true,
+        let mut client = OperateClient::new(found).max_decoding_message_size(api::MESSAGE_MAX);
+        let asked = client.call(fabric::v1::ApiCall {
             method: "GET".to_owned(),
+            may_export: true,
             target,
-            ..ApiCall::default()
-        };
-        Self::pass_on(found, call).await
+            ..Default::default()
+        });
+        let reply = tokio::time::timeout(ORIGIN_TIMEOUT, asked)
+            .await
+            .ok()
+            .and_then(Result::ok);
+        let silent = || Error::Unavailable(format!("{origin} does not answer"));
+        let reply = reply.ok_or_else(silent)?.into_inner();
+        Ok(ApiReply {
+            status: reply.status.try_into().unwrap_or(500),
+            body: reply.body,
+            content: Content::Json,
+        })
     }
 }

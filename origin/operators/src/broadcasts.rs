@@ -1,38 +1,60 @@
-//! What operators do with stored broadcasts.
+//! Single broadcasts: lists, titles, visibility, trims, ends and deletions.
 
 use std::time::Duration;
 
 use api::broadcasts::{BroadcastRequest, Found, View};
 use api::recordings::incomplete;
-use api::response::{BroadcastState, Deleted};
+use api::response::{BroadcastState, Deleted, StoredBroadcast};
 use api::{ApiReply, Error, Route as _, routes};
-use model::StreamKey;
+use model::{Epoch, StreamKey};
 use node::clock::now_ms;
 use node::task::boxed;
+use recording::Timeline;
 use recording::broadcast::{Bound, Broadcast, Edit, Ending, Presence, Trim, Visibility};
+use recording::listing::Listing;
 use recording::sessions::{Audience, Which};
-use recording::{Content, Timeline};
 use settings::broadcast;
-use tokio::time::Instant;
 use tracing::info;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided};
-use super::sessions::{FOLLOW_AGAIN, Listed};
+use super::access::Access;
+use super::chats::Chats;
+use super::log::CHANGE_TIMEOUT;
+use super::log::Log;
+use super::recordings::Recordings;
+use origin_raft::RaftHandle;
+use origin_recorder::ClusterReader;
+use origin_recorder::Recorder;
 use origin_recorder::catalog::Row;
+use origin_service::reports::Reports;
 
 /// How long a request waits for an origin to store that a publish has begun or ended.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How long the stream's origin may take to store a broadcast, and to follow a stop.
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Segments in which a trim looks for its first key frame.
 const SEARCHED_SEGMENTS: usize = 4;
 
 /// Everything about a stream that a [`View`] needs.
-pub(super) struct Gathered {
-    pub(super) listed: Listed,
+struct Gathered {
+    listed: Listing,
     row: Row,
 }
 
-impl Running {
+#[derive(Clone)]
+pub(super) struct Broadcasts {
+    pub(super) log: Log,
+    pub(super) access: Access,
+    pub(super) chats: Chats,
+    pub(super) recordings: Recordings,
+    pub(super) raft: RaftHandle,
+    pub(super) reports: Reports,
+    pub(super) recorder: Recorder,
+    pub(super) reader: ClusterReader,
+}
+
+impl Broadcasts {
     pub(super) async fn broadcast(
         &self,
         key: &StreamKey,
@@ -41,24 +63,24 @@ impl Running {
         let gathered = boxed(self.gather(key, request.is_read())).await?;
         let view = self.view_of(key, &gathered);
         let find = |which: Which| match view.find(which) {
-            Err(Error::NotFound(_)) if gathered.listed.is_short => Err(incomplete()),
+            Err(Error::NotFound(_)) if gathered.listed.is_short() => Err(incomplete()),
             found => found,
         };
         let show = |found: Found<'_>| Ok(ApiReply::ok(view.show(&found)));
         let (found, edit) = match request {
             BroadcastRequest::List(page) => {
-                let silent = gathered.listed.silent.clone();
+                let silent = gathered.listed.state.silent.clone();
                 return Ok(routes::ListStoredBroadcasts::reply(
                     view.list(&page, silent),
                 ));
             }
             BroadcastRequest::Get(which) => return show(find(which)?),
             BroadcastRequest::Chat(which) => {
-                let chat = boxed(self.chat(key, &find(which)?)).await;
+                let chat = boxed(self.chats.chat(key, &find(which)?)).await;
                 return chat.map(routes::GetChat::reply);
             }
             BroadcastRequest::Delete(which) => {
-                let deleted = boxed(self.delete_broadcast(&view, find(which)?)).await;
+                let deleted = boxed(self.delete_broadcast(key, &gathered, find(which)?)).await;
                 return deleted.map(routes::DeleteBroadcast::reply);
             }
             BroadcastRequest::End(which) => {
@@ -73,7 +95,7 @@ impl Running {
                 to_ms,
             } => {
                 let found = find(which)?;
-                if gathered.listed.is_short {
+                if gathered.listed.is_short() {
                     return Err(incomplete());
                 }
                 let trim = Some(boxed(self.trim(&view, &found, from_ms, to_ms)).await?);
@@ -94,38 +116,36 @@ impl Running {
     }
 
     /// Lists the recording once the rows have caught up with the stream's claim. Unless `is_read`, it needs a majority.
-    pub(super) async fn gather(&self, key: &StreamKey, is_read: bool) -> Result<Gathered, Error> {
+    async fn gather(&self, key: &StreamKey, is_read: bool) -> Result<Gathered, Error> {
         if is_read {
-            self.catch_up().await;
+            self.log.catch_up().await;
         } else {
-            decided(CHANGE_TIMEOUT, self.raft.barrier()).await?;
-            self.raft.until_migrated().await?;
+            self.log.current().await?;
         }
-        let until = Instant::now() + SETTLE_TIMEOUT;
-        let mut row = self.row(key).await?;
-        while !self.is_settled(key, &row) && Instant::now() < until {
-            tokio::time::sleep(FOLLOW_AGAIN).await;
-            row = self.row(key).await?;
-        }
-        let listed = self.listed(key, 0).await?;
+        let settled =
+            || async { Ok(Some(self.log.row(key).await?).filter(|row| self.is_settled(key, row))) };
+        let row = match self.log.until(SETTLE_TIMEOUT, settled).await? {
+            Some(row) => row,
+            None => self.log.row(key).await?,
+        };
+        let listed = self.recordings.listing(key).await?;
         Ok(Gathered { listed, row })
     }
 
     /// Waits until the rest of a running publish has its own broadcast, after a change of the channel's visibility.
     pub(super) async fn until_succeeded(&self, key: &StreamKey) {
-        let until = Instant::now() + CHANGE_TIMEOUT;
-        while broadcast::newest(&self.raft.tables(), key).is_some_and(|it| it.awaits_successor())
-            && Instant::now() < until
-            && self.row(key).await.is_ok_and(|it| it.live.is_some())
-        {
-            tokio::time::sleep(FOLLOW_AGAIN).await;
-        }
+        let succeeded = || async {
+            let newest = broadcast::newest(&self.raft.tables(), key);
+            let awaits = newest.is_some_and(|row| row.awaits_successor());
+            Ok((!awaits || self.log.row(key).await?.live.is_none()).then_some(()))
+        };
+        let _ = self.log.until(CHANGE_TIMEOUT, succeeded).await;
     }
 
     /// Whether each publish of an encoder gets a broadcast, whatever the encoder asks for.
     pub(super) fn has_broadcasts(&self, key: &StreamKey) -> bool {
         let has_channel = settings::channel::Channel::of(&self.raft.tables(), key).is_some();
-        has_channel || self.recordings.recorder().is_listed(key)
+        has_channel || self.recorder.is_listed(key)
     }
 
     fn is_settled(&self, key: &StreamKey, row: &Row) -> bool {
@@ -133,7 +153,7 @@ impl Running {
         match (broadcast::newest(&tables, key), row.live) {
             (None, live) => live.is_none() || !self.has_broadcasts(key),
             (Some(newest), None) => {
-                let log = self.recordings.recorder().broadcasts().setup().log;
+                let log = self.recorder.broadcasts().setup().log;
                 newest.presence != Presence::OnAir || newest.ending(log, now_ms()).is_some()
             }
             (Some(newest), Some(live)) if newest.has_epoch(live) => !newest.awaits_successor(),
@@ -143,14 +163,14 @@ impl Running {
         }
     }
 
-    pub(super) fn view_of<'a>(&self, stream: &'a StreamKey, gathered: &'a Gathered) -> View<'a> {
+    fn view_of<'a>(&self, stream: &'a StreamKey, gathered: &'a Gathered) -> View<'a> {
         View {
             stream,
             timeline: &gathered.listed.timeline,
             grouping: &gathered.listed.grouping,
             listed: &gathered.row.catalog.recording,
             live: gathered.row.live,
-            log: self.recordings.recorder().broadcasts().setup().log,
+            log: self.recorder.broadcasts().setup().log,
             command_ms: settings::record::time_of(&self.raft.tables(), stream),
             now_ms: now_ms(),
         }
@@ -166,9 +186,9 @@ impl Running {
     ) -> Result<Found<'a>, Error> {
         let view = self.view_of(key, gathered);
         if let Some(session) = &found.session {
-            gathered.listed.check_changeable()?;
+            check_changeable(&gathered.listed)?;
             // A new row has only the segments that are listed now.
-            if session.broadcast.is_none() && gathered.listed.is_short {
+            if session.broadcast.is_none() && gathered.listed.is_short() {
                 return Err(incomplete());
             }
         }
@@ -181,8 +201,7 @@ impl Running {
         let edited = |row: &mut Broadcast| row.edit(edit, view.log, now_ms());
         let row = self.change_row(key, &found.row, &edited).await?;
         info!(stream = %key, broadcast = found.id.0, visibility = ?row.visibility(), "a broadcast is changed");
-        let (_, version) = broadcast::decisions(&self.raft.tables(), key);
-        self.until_edges_know(key, version).await;
+        self.reports.until_leases_follow().await;
         Ok(Found { row, ..found })
     }
 
@@ -192,8 +211,9 @@ impl Running {
         row: &Broadcast,
         change: &(dyn Fn(&mut Broadcast) + Sync),
     ) -> Result<Broadcast, Error> {
-        let transaction = (self.raft).transact(|it| Ok(broadcast::change(it, key, row, change)));
-        decided(CHANGE_TIMEOUT, boxed(transaction)).await
+        self.log
+            .transact(|draft| Ok(broadcast::change(draft, key, row, change)))
+            .await
     }
 
     async fn trim(
@@ -236,12 +256,18 @@ impl Running {
     ) -> Result<Option<Bound>, Error> {
         let searched_ms = SEARCHED_SEGMENTS as u64 * recording::limits::SEGMENT_MS_MAX;
         let part = from_ms..from_ms.saturating_add(searched_ms);
-        let timeline = self.unfold(key, timeline, part).await?;
+        let reader = self.reader.reader();
+        let timeline = reader
+            .unfold(key, timeline, part)
+            .await
+            .ok_or_else(incomplete)?;
         let later = timeline.entries().iter().skip(timeline.find(from_ms));
         let later = later.take_while(|it| !it.is_fold());
         for entry in later.take(SEARCHED_SEGMENTS) {
-            let file = self.read(key, entry.segment).await?;
-            let content = Content::read(&entry.segment, file.into()).map_err(|_| incomplete())?;
+            let content = reader
+                .content(key, &entry.segment)
+                .await
+                .map_err(|_| incomplete())?;
             if let Some(start) = Bound::start(entry, &content, from_ms) {
                 return Ok(Some(start));
             }
@@ -267,29 +293,123 @@ impl Running {
                 it.close(Ending::Ended, now_ms());
             }))
         };
-        let row = decided(CHANGE_TIMEOUT, boxed(self.raft.transact(end))).await?;
+        let row = self.log.transact(end).await?;
         info!(stream = %key, broadcast = row.public_id().0, "an operator ends a broadcast");
         if is_live {
-            self.ban(key.path(), 0, false).await?;
+            self.access.ban(key.path(), 0, false).await?;
         }
         Ok(row)
     }
 
-    async fn delete_broadcast(&self, view: &View<'_>, found: Found<'_>) -> Result<Deleted, Error> {
-        if matches!(
-            view.state(&found.row),
-            BroadcastState::OnAir | BroadcastState::Fallback
-        ) {
+    /// Returns when no edge serves the broadcast.
+    async fn delete_broadcast(
+        &self,
+        key: &StreamKey,
+        gathered: &Gathered,
+        found: Found<'_>,
+    ) -> Result<Deleted, Error> {
+        let state = self.view_of(key, gathered).state(&found.row);
+        if matches!(state, BroadcastState::OnAir | BroadcastState::Fallback) {
             return Err(Error::Refused(
                 "the broadcast is on air: end it first".to_owned(),
             ));
         }
-        if let Some(session) = found.session {
-            return self.delete_session(view.stream, session.long_id()).await;
-        }
-        let deleted = |row: &mut Broadcast| row.delete(now_ms());
-        self.change_row(view.stream, &found.row, &deleted).await?;
-        info!(stream = %view.stream, broadcast = found.id.0, "a broadcast is deleted");
-        Ok(Deleted { segments: 0 })
+        let segments = if let Some(session) = found.session {
+            check_changeable(&gathered.listed)?;
+            let (is_recorded, gap_ms) = (
+                gathered.listed.state.is_recorded,
+                gathered.listed.grouping.gap_ms,
+            );
+            self.recorder
+                .repair()
+                .delete_session(key, session.long_id(), is_recorded, gap_ms)
+                .await?
+        } else {
+            self.change_row(key, &found.row, &|row| row.delete(now_ms()))
+                .await?;
+            info!(stream = %key, broadcast = found.id.0, "a broadcast is deleted");
+            0
+        };
+        tokio::join!(
+            self.reports.until_leases_follow(),
+            self.chats.remove_deleted(key)
+        );
+        Ok(Deleted { segments })
     }
+
+    /// Returns when the last segment is written.
+    pub(super) async fn stop_recording(
+        &self,
+        key: &StreamKey,
+        which: Which,
+    ) -> Result<StoredBroadcast, Error> {
+        self.log.current().await?;
+        let not_recorded = || Error::Refused(format!("{} is not being recorded", key.path()));
+        let epoch = self.log.row(key).await?.live.ok_or_else(not_recorded)?;
+        if !self.recorder.is_stopped(key, epoch) && self.is_unrecorded(key).await? {
+            return Err(not_recorded());
+        }
+        let stored = self
+            .log
+            .until(FOLLOW_TIMEOUT, || self.store_stop(key, epoch, which))
+            .await?;
+        let why = "the stream's origin has not stored the broadcast yet: try again";
+        let id = stored.ok_or_else(|| Error::Unavailable(why.to_owned()))?;
+        let stopped = || async {
+            let has_stopped =
+                self.is_unrecorded(key).await? || self.log.row(key).await?.live != Some(epoch);
+            Ok(has_stopped.then_some(()))
+        };
+        let why = "the stop is stored, but the stream's origin has not confirmed it yet";
+        self.log
+            .until(FOLLOW_TIMEOUT, stopped)
+            .await?
+            .ok_or_else(|| Error::Unavailable(why.to_owned()))?;
+        let gathered = boxed(self.gather(key, true)).await?;
+        let view = self.view_of(key, &gathered);
+        Ok(view.show(&view.find(Some(id))?))
+    }
+
+    /// False while the origin that carries the stream does not answer.
+    async fn is_unrecorded(&self, key: &StreamKey) -> Result<bool, Error> {
+        let (state, carrier) = (
+            self.recordings.state(key).await,
+            self.log.row(key).await?.carrier,
+        );
+        let is_silent =
+            carrier.is_some_and(|carrier| state.silent.iter().any(|name| name == carrier.as_str()));
+        Ok(!is_silent && !state.is_recorded)
+    }
+
+    /// Returns the long ID of the publish's broadcast, or `None` if the Raft log lacks that broadcast so far.
+    async fn store_stop(
+        &self,
+        key: &StreamKey,
+        epoch: Epoch,
+        which: Which,
+    ) -> Result<Option<Epoch>, Error> {
+        let log = self.recorder.broadcasts().setup().log;
+        let stop = self.log.transact(|draft| {
+            let command_ms = settings::record::time_of(draft.peek(), key);
+            let rows = broadcast::of_epoch(draft.peek(), key, epoch, log);
+            let Some(row) = rows.first().filter(|row| !row.awaits_successor()) else {
+                return Ok(None);
+            };
+            if let Some(id) = which.filter(|id| !row.is_called(*id)) {
+                let why = format!("broadcast {} of {} is not being recorded", id.0, key.path());
+                return Err(settings::Refusal::Refused(why));
+            }
+            let stopped = broadcast::change(draft, key, row, |row| row.stop_recording(command_ms));
+            Ok(Some(stopped.long_id()))
+        });
+        stop.await
+    }
+}
+
+fn check_changeable(listing: &Listing) -> Result<(), Error> {
+    if listing.state.is_file {
+        let why = "this is a VOD file: only recorded broadcasts can be changed";
+        return Err(Error::Refused(why.to_owned()));
+    }
+    Ok(())
 }

@@ -5,9 +5,7 @@ mod deletion;
 use access::issued::hash;
 use api::channels::{self, ChannelRequest, View, page_with, poster};
 use api::live::check_confirmed;
-use api::response::{
-    self, AddedRule, Channels, CreatedChannel, Done, IssuedKey, IssuedLink, Preview,
-};
+use api::response::{self, AddedRule, CreatedChannel, Done, IssuedKey, IssuedLink, Preview};
 use api::{ApiReply, Error, Page};
 use bytes::Bytes;
 use jobs::Definition;
@@ -21,8 +19,17 @@ use settings::poster::Slot;
 use settings::request::{self, Change, Changed, NewSecret};
 use tracing::info;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided};
+use super::broadcasts::Broadcasts;
+use super::chats::Chats;
+use super::cluster::Cluster;
+use super::log::Log;
+use super::log::{CHANGE_TIMEOUT, decided};
+use super::recordings::Recordings;
+use super::rules::Rules;
+use origin_raft::RaftHandle;
 use origin_raft::unix_seconds;
+use origin_recorder::Recorder;
+use origin_service::reports::Reports;
 
 /// A change that is committed.
 struct Stored {
@@ -31,15 +38,30 @@ struct Stored {
     unconfirmed: Vec<String>,
 }
 
-impl Running {
-    pub(super) async fn channels(&self, page: Page) -> Result<Channels, Error> {
-        let (tables, known) = (self.settings().await?, self.known().await);
-        self.live(&|live| {
-            Ok(channels::list(&tables, &page, |name, row| {
-                self.view(name, row).summary(live, &known)
-            }))
-        })
-        .await
+#[derive(Clone)]
+pub(super) struct Channels {
+    pub(super) log: Log,
+    pub(super) cluster: Cluster,
+    pub(super) rules: Rules,
+    pub(super) chats: Chats,
+    pub(super) recordings: Recordings,
+    pub(super) broadcasts: Broadcasts,
+    pub(super) raft: RaftHandle,
+    pub(super) reports: Reports,
+    pub(super) jobs: origin_service::jobs::Service,
+    pub(super) recorder: Recorder,
+}
+
+impl Channels {
+    pub(super) async fn channels(&self, page: Page) -> Result<response::Channels, Error> {
+        let (tables, known) = (self.log.settings().await?, self.cluster.known().await);
+        self.cluster
+            .live(&|live| {
+                Ok(channels::list(&tables, &page, |name, row| {
+                    self.view(name, row).summary(live, &known)
+                }))
+            })
+            .await
     }
 
     /// `body` is that of the request.
@@ -49,13 +71,12 @@ impl Running {
         request: ChannelRequest,
         body: Bytes,
     ) -> Result<ApiReply, Error> {
-        if request.is_read() {
-            self.catch_up().await;
+        let tables = if request.is_read() {
+            self.log.settings().await?
         } else {
-            decided(CHANGE_TIMEOUT, self.raft.barrier()).await?;
-        }
-        self.raft.until_migrated().await?;
-        let (name, tables) = (&name, self.raft.tables());
+            self.log.current().await?
+        };
+        let name = &name;
         let row = || row_of(&tables, name);
         if !matches!(request, ChannelRequest::Create(_)) {
             row()?;
@@ -71,8 +92,9 @@ impl Running {
             }
             ChannelRequest::Change(it) => return boxed(self.set(name, it)).await.map(ApiReply::ok),
             ChannelRequest::Delete { with_recording } => {
-                boxed(self.delete_channel(name, row()?, with_recording)).await?;
-                return Ok(ApiReply::ok(Done {}));
+                let deleted = boxed(self.delete_channel(name, row()?, with_recording)).await;
+                self.chats.remove_deleted(&name.stream()).await;
+                return deleted.map(|()| ApiReply::ok(Done {}));
             }
             ChannelRequest::NewKey { grace } => {
                 return boxed(self.replace_key(name, grace)).await.map(ApiReply::ok);
@@ -108,10 +130,11 @@ impl Running {
     }
 
     async fn show_channel(&self, name: &ChannelName) -> Result<response::Channel, Error> {
-        let (tables, known) = (self.raft.tables(), self.known().await);
+        let (tables, known) = (self.raft.tables(), self.cluster.known().await);
         let (row, stream) = (row_of(&tables, name)?, name.stream());
         let view = self.view(name, &row);
         let mut shown = self
+            .cluster
             .live(&|live| {
                 Ok(response::Channel {
                     summary: view.summary(live, &known),
@@ -122,10 +145,10 @@ impl Running {
             .await?;
         let rules = self.jobs.of_channel(name, &known).await;
         view.add_details(&mut shown, &tables, rules, unix_seconds());
-        let configured = self.recordings.recorder().configured_max_age(&stream);
+        let configured = self.recorder.configured_max_age(&stream);
         shown.configured_keep_seconds = configured.as_secs();
         let (log, now_ms) = (
-            self.recordings.recorder().broadcasts().setup().log,
+            self.recorder.broadcasts().setup().log,
             node::clock::now_ms(),
         );
         let newest = settings::broadcast::newest(&self.raft.tables(), &stream);
@@ -157,7 +180,7 @@ impl Running {
         let change = Change::Set(with_pass_secret(settings)?);
         let stored = self.change_channel(name, &change).await?;
         if stored.changed.record.is_some_and(|it| it.is_on) {
-            self.check_recordable(&name.stream()).await?;
+            self.recordings.check_recordable(&name.stream()).await?;
         }
         check_confirmed(&stored.unconfirmed)?;
         if starts_soon {
@@ -267,7 +290,7 @@ impl Running {
         let platform = channels::platform_of(&definition);
         let rule =
             settings::rule::name_for(&self.raft.tables(), name, (*definition).clone(), platform)?;
-        if let Some(refusal) = self.ask_to_confirm(&rule.definition) {
+        if let Some(refusal) = self.rules.ask_to_confirm(&rule.definition) {
             return Ok(refusal);
         }
         self.jobs.check(&rule)?;
@@ -283,8 +306,10 @@ impl Running {
 
     async fn change_channel(&self, name: &ChannelName, change: &Change) -> Result<Stored, Error> {
         let now_ms = now_ms();
-        let transaction = (self.raft).transact(|it| request::change(it, name, change, now_ms));
-        let changed = decided(CHANGE_TIMEOUT, boxed(transaction)).await?;
+        let changed = self
+            .log
+            .transact(|draft| request::change(draft, name, change, now_ms))
+            .await?;
         Ok(boxed(self.await_effects(name, change, changed)).await)
     }
 
@@ -292,20 +317,26 @@ impl Running {
     async fn await_effects(&self, name: &ChannelName, change: &Change, changed: Changed) -> Stored {
         log(name, change, &changed);
         if let Some(command) = changed.record {
-            self.announce_record(&name.stream(), command).await;
+            self.recordings
+                .announce_record(&name.stream(), command)
+                .await;
         }
         if changed.has_switched
             || matches!(change, Change::Set(it) if it.private.or(it.rehearsal).is_some())
         {
-            self.until_succeeded(&name.stream()).await;
+            self.broadcasts.until_succeeded(&name.stream()).await;
         }
-        if matches!(change, Change::Set(it) if it.open_broadcasts == Some(true)) {
-            let (_, version) = settings::broadcast::decisions(&self.raft.tables(), &name.stream());
-            self.until_edges_know(&name.stream(), version).await;
-        }
-        let mut unconfirmed = match changed.concerns_edges {
-            true => self.access.until_enforced().await,
-            false => Vec::new(),
+        let opens = matches!(change, Change::Set(set) if set.open_broadcasts == Some(true));
+        let may_close = matches!(
+            change,
+            Change::Create { .. } | Change::Set(_) | Change::Delete { .. } | Change::RevokeLink(_)
+        );
+        let mut unconfirmed = if !changed.concerns_edges && !opens {
+            Vec::new()
+        } else if may_close {
+            self.reports.unconfirmed_closing().await
+        } else {
+            self.reports.unconfirmed().await
         };
         let ends = changed
             .removed_rules
@@ -327,7 +358,7 @@ impl Running {
 
     fn check_retention(&self, settings: &Changes) -> Result<(), Error> {
         let removes = settings.keep_seconds.flatten().is_some_and(|it| it > 0);
-        match removes && self.recordings.recorder().bucket().is_some() {
+        match removes && self.recorder.bucket().is_some() {
             true => Err(Error::Refused(
                 "recordings are in an object store, where only a lifecycle rule removes old segments".to_owned(),
             )),
@@ -336,7 +367,7 @@ impl Running {
     }
 
     fn view<'a>(&self, name: &'a ChannelName, row: &'a Channel) -> View<'a> {
-        let record = self.recordings.recorder().is_listed(&name.stream());
+        let record = self.recorder.is_listed(&name.stream());
         View { name, row, record }
     }
 }

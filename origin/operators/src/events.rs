@@ -7,13 +7,23 @@ use api::response::{Event, EventLog};
 use model::{Epoch, StreamKey};
 use tokio::time::Instant;
 
-use super::running::Running;
-use super::sessions::FOLLOW_AGAIN;
+use super::broadcasts::Broadcasts;
+use super::log::Log;
+use node::problems::Problems;
+use origin_raft::RaftHandle;
 
 /// An edge reports a publish a moment before its origin has stored the broadcast.
 const STORED_WITHIN: Duration = Duration::from_millis(500);
 
-impl Running {
+#[derive(Clone)]
+pub(super) struct Events {
+    pub(super) log: Log,
+    pub(super) broadcasts: Broadcasts,
+    pub(super) raft: RaftHandle,
+    pub(super) problems: Problems,
+}
+
+impl Events {
     pub(super) async fn event_log(&self, wanted: Wanted) -> EventLog {
         let mut log = self
             .problems
@@ -25,13 +35,22 @@ impl Running {
             };
             let at_ms = event.at_ms;
             let find = || settings::broadcast::id_at(&self.raft.tables(), &stream, epoch, at_ms);
-            let is_new = || node::clock::now_ms().abs_diff(at_ms) < 2_000 && Instant::now() < until;
-            while find().is_none() && is_new() && self.has_broadcasts(&stream) {
-                tokio::time::sleep(FOLLOW_AGAIN).await;
-            }
+            let is_new = node::clock::now_ms().abs_diff(at_ms) < 2_000
+                && self.broadcasts.has_broadcasts(&stream);
+            let timeout = if is_new {
+                until.saturating_duration_since(Instant::now())
+            } else {
+                Duration::ZERO
+            };
+            let id = self
+                .log
+                .until(timeout, || std::future::ready(Ok(find())))
+                .await
+                .ok()
+                .flatten();
             event
                 .details
-                .extend(find().map(|id| ("broadcast".to_owned(), id.0.into())));
+                .extend(id.map(|id| ("broadcast".to_owned(), id.0.into())));
         }
         log
     }

@@ -1,4 +1,14 @@
 //! What operators ask of an origin: at its admin port, or through an edge. It answers for the whole cluster.
+//!
+//! `requests` passes each request to the type of its subject. A type uses only those in the rows below it.
+//!
+//! | types | subjects |
+//! |---|---|
+//! | `Channels`, `Events` | channels; the event log |
+//! | `Broadcasts`, `Segments` | single broadcasts; exports and imports |
+//! | `Recordings` | whole recordings |
+//! | `Access`, `Apps`, `Audience`, `Backups`, `Chats`, `Cluster`, `Rules` | keys and bans; applications; figures; backups; chats; what runs; jobs |
+//! | `Log` | reads and changes of the Raft log |
 #![allow(
     missing_docs,
     reason = "only the other crates of the origin use these items"
@@ -11,12 +21,14 @@ mod backup;
 mod broadcasts;
 mod channels;
 mod chats;
+mod cluster;
 mod events;
+mod log;
 mod recordings;
 mod requests;
+mod rules;
 mod running;
 mod segments;
-mod sessions;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -25,13 +37,13 @@ use api::{ApiCall, ApiReply, Content, Error, Request};
 use fabric::v1;
 use fabric::v1::operate_server::{Operate, OperateServer};
 use node::shutdown::Drain;
-use node::task::boxed;
+use node::task::{Boxed, boxed};
 use node_admin::{Admin, Left, Status};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
-pub use self::backup::Backups;
-pub use self::running::Running;
+pub use self::running::Parts;
+use self::running::Running;
 
 /// All who follow the events of the API share an overview for this long, since each one asks all edges.
 const SHARED: Duration = Duration::from_millis(500);
@@ -44,9 +56,18 @@ pub struct Operators {
 }
 
 impl Operators {
-    /// The origin runs. Only the first call counts.
-    pub fn start(&self, running: Running) {
-        let _ = self.running.set(running);
+    /// The origin runs. Returns the background work, which counts the audience and removes expired chats.
+    pub fn start(&self, parts: Parts) -> Boxed<'static, ()> {
+        let (gap, cell) = (parts.session_gap, self.running.clone());
+        let _ = cell.set(Running::new(parts));
+        boxed(async move {
+            if let Some(running) = cell.get() {
+                tokio::join!(
+                    running.audience.count_for_ever(gap),
+                    running.chats.sweep_for_ever()
+                );
+            }
+        })
     }
 
     /// The service for edges.
@@ -102,12 +123,6 @@ impl Operators {
         }
         let request = Request::parse(&call)?;
         request.check_export(call.may_export)?;
-        if call.method == "DELETE" {
-            let reply = running.answer(request, call).await;
-            // Broadcasts, sessions, recordings and channels each take chats with them.
-            boxed(running.sweep_chats()).await;
-            return reply;
-        }
         if request != (Request::Overview { names: true }) {
             return running.answer(request, call).await;
         }

@@ -1,40 +1,51 @@
-//! What operators do with recordings at an origin.
+//! Whole recordings: their summaries, the commands that start and stop them, their tickets, and their deletion.
 
-use std::collections::BTreeSet;
-use std::ops::Range;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use api::Error;
-use api::recordings::{incomplete, nothing};
-use api::response::{Recording, RecordingState};
-use fabric::GRPC_MESSAGE_MAX;
+use api::recordings::{incomplete, nothing, show_ticket};
+use api::response::{Recording, RecordingState, Ticket};
+use fabric::v1::RecordingSummary;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
-use fabric::v1::{RecordingList, RecordingNamesQuery, RecordingQuery, RecordingSummary};
-use futures_util::TryStreamExt as _;
 use model::StreamKey;
 use node::task::boxed;
+use node_recordings::Wanted;
 use problems::Code;
-use recording::Timeline;
+use recording::listing::{Listing, State};
+use recording::sessions::Tickets;
 use settings::record::{self, Command};
 use tonic::Request;
 
-use super::running::{CHANGE_TIMEOUT, Running, decided};
+use super::chats::Chats;
+use super::cluster::Cluster;
+use super::log::Log;
+use super::log::{CHANGE_TIMEOUT, decided};
+use origin_raft::RaftHandle;
+use origin_recorder::ClusterReader;
+use origin_recorder::Recorder;
+use origin_service::reports::Reports;
 
-/// An origin waits 1.5 s for its object store.
-const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an origin may take to follow a command.
+const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a request waits for the index of a recording, and how often it asks.
-const INDEX_TIMEOUT: Duration = Duration::from_secs(2);
-const INDEX_AGAIN: Duration = Duration::from_millis(100);
+#[derive(Clone)]
+pub(super) struct Recordings {
+    pub(super) log: Log,
+    pub(super) cluster: Cluster,
+    pub(super) chats: Chats,
+    pub(super) raft: RaftHandle,
+    pub(super) reports: Reports,
+    pub(super) recorder: Recorder,
+    pub(super) reader: ClusterReader,
+    /// The recordings of this origin.
+    pub(super) store: origin_service::recordings::Service,
+}
 
-/// How long an origin may take to name its recordings: an object store lists a thousand segments at a time.
-const NAMES_TIMEOUT: Duration = Duration::from_secs(15);
-
-impl Running {
+impl Recordings {
     /// The catalog is incomplete for a moment in a new cluster, and until a new store has been read. Then this fails, unless `scan`.
     pub(super) async fn summaries(&self, scan: bool) -> Result<Vec<RecordingSummary>, Error> {
-        match self.recordings.summarize().await {
+        match self.store.summarize().await {
             Ok(all) => Ok(all),
             Err(_) if scan => self.scan().await,
             Err(status) => Err(Error::Unavailable(status.message().to_owned())),
@@ -43,52 +54,32 @@ impl Running {
 
     /// Asks every origin about every recording.
     async fn scan(&self) -> Result<Vec<RecordingSummary>, Error> {
-        let others = self.others(NAMES_TIMEOUT, |origin| {
-            boxed(async move {
-                let mut origin =
-                    RecordingsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
-                origin
-                    .names(RecordingNamesQuery {})
-                    .await?
-                    .into_inner()
-                    .try_collect()
-                    .await
-            })
-        });
-        let own = async {
-            let names = self.recordings.names(Request::new(RecordingNamesQuery {}));
-            names.await?.into_inner().try_collect::<Vec<_>>().await
-        };
-        let (own, others) = tokio::join!(own, others);
-        let mut keys = BTreeSet::new();
-        for names in others.into_iter().map(|(_, names)| names).chain([own]) {
-            let names = names
-                .map_err(|_| incomplete())?
-                .into_iter()
-                .flat_map(|it| it.keys);
-            keys.extend(names.filter_map(|key| StreamKey::try_from(key).ok()));
+        let (keys, silent) = self.reader.reader().streams().await;
+        if !silent.is_empty() {
+            return Err(incomplete());
         }
         let mut all = Vec::new();
         for key in keys {
-            let (lists, _) = self.outlines(&key, 0).await?;
-            let (timeline, is_recorded) = (
-                api::recordings::join(&lists),
-                lists.iter().any(|it| it.recording),
-            );
-            all.extend(api::recordings::summarize(
-                key.path(),
-                &timeline,
-                is_recorded,
-            ));
+            all.extend(summarize(&key, &self.listing(&key).await?));
         }
         Ok(all)
     }
 
+    /// The recording with all its broadcasts, as the origins that answer have it.
+    pub(super) async fn listing(&self, key: &StreamKey) -> Result<Listing, Error> {
+        let listing = self.reader.list(key, &Wanted::OUTLINE).await;
+        check_listed(&listing.state)?;
+        Ok(listing)
+    }
+
+    /// Whether the stream is published and recorded.
+    pub(super) async fn state(&self, key: &StreamKey) -> State {
+        self.reader.reader().ask(key, &Wanted::STATE).await.state
+    }
+
     pub(super) async fn recording(&self, key: &StreamKey) -> Result<Recording, Error> {
-        let (lists, silent) = self.outlines(key, 0).await?;
-        let is_recorded = lists.iter().any(|list| list.recording);
-        let timeline = api::recordings::join(&lists);
-        let summary = api::recordings::summarize(key.path(), &timeline, is_recorded);
+        let listing = self.listing(key).await?;
+        let (summary, silent) = (summarize(key, &listing), listing.state.silent);
         let summary = summary.ok_or_else(|| match silent.first() {
             Some(origin) => {
                 Error::Unavailable(format!("{origin} does not answer, and may have it"))
@@ -113,7 +104,7 @@ impl Running {
             ));
         }
         let now_ms = node::clock::now_ms();
-        let store = self.raft.transact(|draft| {
+        let store = self.log.transact(|draft| {
             if let Some(channel) = settings::rendition::source(draft.peek(), key).filter(|_| record)
             {
                 let why = format!(
@@ -126,15 +117,15 @@ impl Running {
             record::merge(draft, key, command);
             Ok(command)
         });
-        let command = decided(CHANGE_TIMEOUT, store).await?;
+        let command = store.await?;
         self.announce_record(key, command).await;
         if record {
             self.check_recordable(key).await?;
         }
-        let (lists, _) = self.lists(key, u64::MAX).await?;
+        let state = self.state(key).await;
         Ok(RecordingState {
-            live: lists.iter().any(|list| list.published),
-            recording: lists.iter().any(|list| list.recording),
+            live: state.is_live,
+            recording: state.is_recorded,
         })
     }
 
@@ -142,12 +133,12 @@ impl Running {
     /// show what they do.
     pub(super) async fn announce_record(&self, key: &StreamKey, command: Command) {
         let orders = origin_recorder::to_wire(&[(key.clone(), command)]);
-        let others = self.others(LIST_TIMEOUT, |origin| {
+        let others = self.log.others(ORDER_TIMEOUT, |origin| {
             let orders = orders.clone();
             boxed(async move { RecordingsClient::new(origin).order(orders).await })
         });
-        let own = self.recordings.order(Request::new(orders.clone()));
-        let _ = tokio::join!(tokio::time::timeout(LIST_TIMEOUT, own), others);
+        let own = self.store.order(Request::new(orders.clone()));
+        let _ = tokio::join!(tokio::time::timeout(ORDER_TIMEOUT, own), others);
     }
 
     /// Fails if a problem keeps the live stream from being recorded.
@@ -165,7 +156,7 @@ impl Running {
         let (_, state) = streams.into_iter().find(|(it, _)| it.is_called(&path))?;
         let origin = state.origin?;
         let of_disk = [Code::DiskFull, Code::DiskUnwritable, Code::DiskStalled].map(Code::name);
-        let mut all = self.known().await.problems;
+        let mut all = self.cluster.known().await.problems;
         all.retain(|it| of_disk.contains(&it.code.as_str()));
         let found = all.iter().find(|it| it.node == origin.as_str())?;
         // The stream moves to an origin that can record it, unless the disk only hangs.
@@ -175,129 +166,72 @@ impl Running {
         (!moves).then(|| found.cause.clone())
     }
 
-    /// Returns how many segments it had.
+    /// Returns how many segments the recording had, once no edge serves them.
     pub(super) async fn delete_recording(&self, key: &StreamKey) -> Result<u64, Error> {
         // Without the catalog, only the segments of this origin would go.
         self.raft
             .tables()
             .enabled()
             .ok_or_else(origin_raft::not_enabled)?;
-        let query = RecordingQuery {
-            key: Some(key.into()),
-            ..RecordingQuery::default()
-        };
-        let deleted = decided(
-            2 * CHANGE_TIMEOUT,
-            self.recordings.delete(Request::new(query)),
+        let deletion = self.recorder.repair().delete(key);
+        let segments = decided(2 * CHANGE_TIMEOUT, deletion).await?;
+        tokio::join!(
+            self.reports.until_leases_follow(),
+            self.chats.remove_deleted(key)
         );
-        match deleted.await?.into_inner().segments {
-            0 => Err(nothing()),
-            segments => Ok(segments),
+        Some(segments)
+            .filter(|count| *count > 0)
+            .ok_or_else(nothing)
+    }
+
+    /// Returns how many recordings lacked media.
+    pub(super) async fn forget_losses(&self, key: Option<StreamKey>) -> Result<usize, Error> {
+        Ok(self.recorder.repair().forget_losses(key).await?)
+    }
+
+    /// The Raft log gets only the ticket's hash.
+    pub(super) async fn issue_ticket(
+        &self,
+        key: &StreamKey,
+        issuer: &[u8],
+    ) -> Result<Ticket, Error> {
+        self.log.current().await?;
+        let is_listed = self
+            .log
+            .row(key)
+            .await?
+            .catalog
+            .recording
+            .summary()
+            .is_some();
+        if !is_listed && self.listing(key).await?.timeline.entries().is_empty() {
+            return Err(nothing());
         }
-    }
-
-    /// What all origins have of a recording from this wall time on, and the origins that do not answer.
-    pub(super) async fn lists(
-        &self,
-        key: &StreamKey,
-        since_ms: u64,
-    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
-        let query = RecordingQuery {
-            since_ms,
-            ..RecordingQuery::default()
-        };
-        self.lists_for(key, query).await
-    }
-
-    /// Like [`Self::lists`], with the [outlines](recording::Outline) of a long recording.
-    pub(super) async fn outlines(
-        &self,
-        key: &StreamKey,
-        since_ms: u64,
-    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
-        let query = RecordingQuery {
-            since_ms,
-            outline: true,
-            ..RecordingQuery::default()
-        };
-        self.indexed_lists(key, query, INDEX_TIMEOUT).await
-    }
-
-    /// Like [`Self::lists_for`], but waits while an origin indexes the recording.
-    pub(super) async fn indexed_lists(
-        &self,
-        key: &StreamKey,
-        query: RecordingQuery,
-        timeout: Duration,
-    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
-        let gives_up = Instant::now() + timeout;
-        loop {
-            let (lists, silent) = self.lists_for(key, query.clone()).await?;
-            if !lists.iter().any(|it| it.is_indexing) {
-                return Ok((lists, silent));
-            }
-            if Instant::now() >= gives_up {
-                let why = "the recording is being indexed: try again";
-                return Err(Error::Unavailable(why.to_owned()));
-            }
-            tokio::time::sleep(INDEX_AGAIN).await;
-        }
-    }
-
-    /// A timeline whose entries between these positions are segments.
-    pub(super) async fn unfold(
-        &self,
-        key: &StreamKey,
-        timeline: &Timeline,
-        part: Range<u64>,
-    ) -> Result<Timeline, Error> {
-        let (mut folds, mut entries) = (timeline.folds_in(&part).peekable(), Vec::new());
-        for entry in timeline.entries() {
-            if folds.next_if_eq(&entry).is_none() {
-                entries.push(*entry);
-                continue;
-            }
-            let query = RecordingQuery {
-                since_ms: entry.walls().start,
-                until_ms: entry.walls().end,
-                ..RecordingQuery::default()
-            };
-            let (lists, silent) = self.lists_for(key, query).await?;
-            let is_all = silent.is_empty() && lists.iter().all(api::recordings::is_whole);
-            let listed = api::recordings::outline(&lists).segments;
-            entries.extend(entry.unfold(&listed, is_all).ok_or_else(incomplete)?);
-        }
-        Ok(timeline.with_entries(entries))
-    }
-
-    /// Like [`Self::lists`], with other fields of the query.
-    pub(super) async fn lists_for(
-        &self,
-        key: &StreamKey,
-        mut query: RecordingQuery,
-    ) -> Result<(Vec<RecordingList>, Vec<String>), Error> {
-        (query.key, query.packed) = (Some(key.into()), true);
-        let others = self.others(LIST_TIMEOUT, |origin| {
-            let query = query.clone();
-            boxed(async move {
-                let mut origin =
-                    RecordingsClient::new(origin).max_decoding_message_size(GRPC_MESSAGE_MAX);
-                let (mut messages, mut lists) =
-                    (origin.list(query).await?.into_inner(), Vec::new());
-                while let Some(list) = messages.message().await? {
-                    lists.push(list);
-                }
-                Ok(lists)
-            })
+        let ticket = node::admin::new_key().map_err(Error::Unavailable)?;
+        let (hash, now_ms) = (access::issued::hash(&ticket), node::clock::now_ms());
+        let add = self.log.transact(|draft| {
+            let mut tickets: Tickets = draft.get(&key.to_string()).unwrap_or_default();
+            tickets.add(hash, issuer, now_ms);
+            draft.put(&key.to_string(), Some(&tickets));
+            Ok(())
         });
-        let (own, others) = tokio::join!(self.recordings.lists(key, &query), others);
-        let (mut lists, mut silent) = (own?, Vec::new());
-        for (origin, answer) in others {
-            match answer {
-                Ok(more) => lists.extend(more),
-                Err(_) => silent.push(origin),
-            }
-        }
-        Ok((lists, silent))
+        add.await?;
+        // The response has the only copy of the ticket, so it does not fail for an edge that is late.
+        self.reports.unconfirmed().await;
+        Ok(show_ticket(key, &ticket, now_ms))
     }
+}
+
+/// Fails if a listing says nothing about the segments.
+pub(super) fn check_listed(state: &State) -> Result<(), Error> {
+    if state.is_indexing {
+        return Err(Error::Unavailable(
+            "the recording is being indexed: try again".into(),
+        ));
+    }
+    state.has_answer.then_some(()).ok_or_else(incomplete)
+}
+
+fn summarize(key: &StreamKey, listing: &Listing) -> Option<RecordingSummary> {
+    api::recordings::summarize(key.path(), &listing.timeline, listing.state.is_recorded)
 }

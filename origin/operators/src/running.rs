@@ -1,31 +1,32 @@
-//! The parts of a running origin that operators use, and the way to the other origins.
+//! Makes the types that answer operators from the parts of a running origin.
 
-use std::sync::Arc;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use api::problems::Known;
-use api::{ApiCall, ApiReply, Content, Error};
-use fabric::v1::operate_client::OperateClient;
-use node::origins::{Call, Origin, ask_all};
 use node::problems::Problems;
-use settings::Tables;
 use tokio::sync::watch;
-use tonic::Status;
 
-use origin_raft::{DiskFault, Leadership, RaftHandle};
+use super::access::Access;
+use super::apps::Apps;
+use super::audience::Audience;
+use super::backup::Backups;
+use super::backup::Snapshots;
+use super::broadcasts::Broadcasts;
+use super::channels::Channels;
+use super::chats::Chats;
+use super::cluster::Cluster;
+use super::events::Events;
+use super::log::Log;
+use super::recordings::Recordings;
+use super::rules::Rules;
+use super::segments::Segments;
+use origin_raft::{Leadership, RaftHandle};
+use origin_recorder::ClusterReader;
 use origin_service as service;
 use origin_service::reports::Reports;
 
-/// How long another origin may take to report. A frozen origin delays answers by this much until it is known to be silent.
-pub(super) const REPORT_TIMEOUT: Duration = Duration::from_millis(700);
-
-/// The same for a change.
-pub(super) const CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How long another origin may take for a whole request of the API. An edge waits for 20 s.
-pub(super) const ORIGIN_TIMEOUT: Duration = Duration::from_secs(15);
-
-pub struct Running {
+/// The parts of an origin that operators use.
+pub struct Parts {
     pub raft: RaftHandle,
     pub lead: watch::Receiver<Leadership>,
     pub reports: Reports,
@@ -34,70 +35,141 @@ pub struct Running {
     pub apps: service::apps::Service,
     pub jobs: service::jobs::Service,
     pub problems: Problems,
-    pub backups: super::Backups,
+    /// The folder of the files that deployed applications write.
+    pub app_files: PathBuf,
+    /// `record.session_gap`.
+    pub session_gap: Duration,
+}
+
+pub(super) struct Running {
+    pub(super) raft: RaftHandle,
+    pub(super) reports: Reports,
+    pub(super) jobs: service::jobs::Service,
+    pub(super) log: Log,
+    pub(super) cluster: Cluster,
+    pub(super) rules: Rules,
+    pub(super) access: Access,
+    pub(super) apps: Apps,
+    pub(super) audience: Audience,
+    pub(super) chats: Chats,
+    pub(super) backups: Backups,
+    pub(super) recordings: Recordings,
+    pub(super) segments: Segments,
+    pub(super) broadcasts: Broadcasts,
+    pub(super) events: Events,
+    pub(super) channels: Channels,
 }
 
 impl Running {
-    /// The problems and jobs of the cluster, and the nodes that do not report.
-    pub(super) async fn known(&self) -> Known {
-        self.reports.until_caught_up().await;
-        self.jobs.refresh().await;
-        self.reports.view_now().await.into()
-    }
-
-    /// The tables for a request that reads settings.
-    pub(super) async fn settings(&self) -> Result<Arc<Tables>, Error> {
-        self.catch_up().await;
-        self.raft.until_migrated().await?;
-        Ok(self.raft.tables())
-    }
-
-    /// Lets another origin answer a request whose response is JSON.
-    pub(super) async fn pass_on(origin: Origin, call: ApiCall) -> Result<ApiReply, Error> {
-        let silent = Error::Unavailable(format!("{} does not answer", origin.name()));
-        let mut client = OperateClient::new(origin).max_decoding_message_size(api::MESSAGE_MAX);
-        let asked = client.call(fabric::v1::ApiCall {
-            method: call.method,
-            target: call.target,
-            body: call.body,
-            may_export: call.may_export,
-            token_fingerprint: call.token_fingerprint,
-        });
-        let reply = tokio::time::timeout(ORIGIN_TIMEOUT, asked).await;
-        let reply = reply.ok().and_then(Result::ok).ok_or(silent)?.into_inner();
-        Ok(ApiReply {
-            status: reply.status.try_into().unwrap_or(500),
-            body: reply.body,
-            content: Content::Json,
-        })
-    }
-
-    /// Asks all other origins at the same time.
-    pub(super) async fn others<T: Send + 'static>(
-        &self,
-        timeout: Duration,
-        ask: impl Fn(Origin) -> Call<'static, T>,
-    ) -> Vec<(String, Result<T, Status>)> {
-        ask_all(self.raft.others().await, timeout, ask).await
-    }
-}
-
-/// Waits for what needs a majority of the origins.
-pub(super) async fn decided<T>(
-    timeout: Duration,
-    change: impl Future<Output = Result<T, Status>>,
-) -> Result<T, Error> {
-    let late = |_| Error::Unavailable("the cluster does not decide in time".to_owned());
-    let done = tokio::time::timeout(timeout, change).await;
-    done.map_err(late)?.map_err(|status| match status.into() {
-        Error::Unavailable(why) if !DiskFault::is_cause_of(&why) => {
-            Error::Unavailable(format!("{why}; a change needs a majority of the origins"))
+    pub(super) fn new(parts: Parts) -> Self {
+        let (recorder, reader) = (
+            parts.recordings.recorder(),
+            ClusterReader::new(parts.raft.clone()),
+        );
+        let log = Log {
+            raft: parts.raft.clone(),
+            lead: parts.lead,
+        };
+        let cluster = Cluster {
+            log: log.clone(),
+            raft: parts.raft.clone(),
+            reports: parts.reports.clone(),
+            jobs: parts.jobs.clone(),
+        };
+        let rules = Rules {
+            jobs: parts.jobs.clone(),
+        };
+        let access = Access {
+            log: log.clone(),
+            reports: parts.reports.clone(),
+            service: parts.access.clone(),
+        };
+        let apps = Apps {
+            log: log.clone(),
+            raft: parts.raft.clone(),
+            scripts: parts.apps.clone(),
+        };
+        let audience = Audience {
+            log: log.clone(),
+            raft: parts.raft.clone(),
+            reports: parts.reports.clone(),
+            recorder: recorder.clone(),
+        };
+        let chats = Chats {
+            log: log.clone(),
+            raft: parts.raft.clone(),
+            recorder: recorder.clone(),
+            scripts: parts.apps.clone(),
+        };
+        let backups = Backups {
+            raft: parts.raft.clone(),
+            recorder: recorder.clone(),
+            reader: reader.clone(),
+            files: parts.app_files.clone(),
+            snapshots: Snapshots::default(),
+        };
+        let recordings = Recordings {
+            log: log.clone(),
+            cluster: cluster.clone(),
+            chats: chats.clone(),
+            raft: parts.raft.clone(),
+            reports: parts.reports.clone(),
+            recorder: recorder.clone(),
+            reader: reader.clone(),
+            store: parts.recordings.clone(),
+        };
+        let segments = Segments {
+            recordings: recordings.clone(),
+            raft: parts.raft.clone(),
+            recorder: recorder.clone(),
+            reader: reader.clone(),
+            store: parts.recordings.clone(),
+        };
+        let broadcasts = Broadcasts {
+            log: log.clone(),
+            access: access.clone(),
+            chats: chats.clone(),
+            recordings: recordings.clone(),
+            raft: parts.raft.clone(),
+            reports: parts.reports.clone(),
+            recorder: recorder.clone(),
+            reader: reader.clone(),
+        };
+        let events = Events {
+            log: log.clone(),
+            broadcasts: broadcasts.clone(),
+            raft: parts.raft.clone(),
+            problems: parts.problems.clone(),
+        };
+        let channels = Channels {
+            log: log.clone(),
+            cluster: cluster.clone(),
+            rules: rules.clone(),
+            chats: chats.clone(),
+            recordings: recordings.clone(),
+            broadcasts: broadcasts.clone(),
+            raft: parts.raft.clone(),
+            reports: parts.reports.clone(),
+            jobs: parts.jobs.clone(),
+            recorder: recorder.clone(),
+        };
+        Self {
+            raft: parts.raft,
+            reports: parts.reports,
+            jobs: parts.jobs,
+            log,
+            cluster,
+            rules,
+            access,
+            apps,
+            audience,
+            chats,
+            backups,
+            recordings,
+            segments,
+            broadcasts,
+            events,
+            channels,
         }
-        error @ (Error::Unavailable(_)
-        | Error::Invalid(_)
-        | Error::Forbidden(_)
-        | Error::NotFound(_)
-        | Error::Method(_)
-        | Error::Refused(_)) => error,
-    })
+    }
 }

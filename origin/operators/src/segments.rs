@@ -5,26 +5,26 @@ use std::time::Duration;
 
 use api::Error;
 use api::recordings::{ImportPosition, check_segment, incomplete};
-use api::response::Segments;
+use api::response;
 use bytes::{Bytes, BytesMut};
 use fabric::segments;
+use fabric::v1::SegmentQuery;
 use fabric::v1::recordings_client::RecordingsClient;
-use fabric::v1::recordings_server::Recordings as _;
 use fabric::v1::segment_query::Purpose;
-use fabric::v1::{SegmentData, SegmentQuery};
-use futures_util::StreamExt as _;
-use futures_util::stream::BoxStream;
 use model::StreamKey;
 use node::budget::{Budget, Need, Payer, Permit};
-use node::origins::ask_any;
-use recording::limits::FILE_BYTES_MAX;
+use node_recordings::Unreadable;
 use recording::sessions::{Clip, Session, Which};
-use recording::{Segment, Timeline};
-use tonic::{Code, Request, Status};
+use recording::{Content, Segment, Timeline};
+use tonic::{Code, Status};
 
-use super::running::{REPORT_TIMEOUT, Running};
+use super::log::REPORT_TIMEOUT;
+use super::recordings::Recordings;
+use origin_raft::RaftHandle;
+use origin_recorder::ClusterReader;
+use origin_recorder::Recorder;
 
-/// How long one origin may take to send or store a segment.
+/// How long one origin may take to store a segment.
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The names that fit into a response, with 70 bytes each: 50 days.
@@ -36,20 +36,30 @@ const NAMES_FREE: u64 = 1_000;
 /// The memory for a name on its way into a response: its entry, its text, and its copies in JSON.
 const NAME_PRICE_BYTES: u64 = 640;
 
-impl Running {
+#[derive(Clone)]
+pub(super) struct Segments {
+    pub(super) recordings: Recordings,
+    pub(super) raft: RaftHandle,
+    pub(super) recorder: Recorder,
+    pub(super) reader: ClusterReader,
+    /// The recordings of this origin.
+    pub(super) store: origin_service::recordings::Service,
+}
+
+impl Segments {
     /// The segments of a recording or of one of its broadcasts.
     pub(super) async fn segments(
         &self,
         key: &StreamKey,
         only: Option<Which>,
         clip: Option<Clip>,
-    ) -> Result<Segments, Error> {
+    ) -> Result<response::Segments, Error> {
         // The catalog is read first, as for a backup. Without a majority, only the losses count that are known already.
-        let expected = self.recordings.recorder().repair().expected(key);
+        let expected = self.recorder.repair().expected(key);
         let expected = tokio::time::timeout(REPORT_TIMEOUT, expected).await;
         let expected = expected.ok().and_then(|it| it.ok().flatten());
-        let listed = self.listed(key, 0).await?;
-        if listed.is_short || listed.is_preparing {
+        let listed = self.recordings.listing(key).await?;
+        if listed.is_short() || listed.state.is_opening {
             return Err(incomplete());
         }
         let find = |which| {
@@ -65,10 +75,18 @@ impl Running {
         // An empty clip gets one segment, too.
         let part = part.start..part.end.max(part.start.saturating_add(1));
         let _permit = afford(timeline, &part)?;
-        let timeline = self.unfold(key, timeline, part).await?;
+        let timeline = self
+            .reader
+            .reader()
+            .unfold(key, timeline, part)
+            .await
+            .ok_or_else(incomplete)?;
         let losses = |walls| {
             let Some(expected) = &expected else {
-                return listed.has_losses.then(|| "some of its media".to_owned());
+                return listed
+                    .state
+                    .has_losses
+                    .then(|| "some of its media".to_owned());
             };
             let is_all = session.is_none() && clip.is_none();
             let walls = if is_all { 0..u64::MAX } else { walls };
@@ -78,7 +96,7 @@ impl Running {
                     .to_string(),
             )
         };
-        let is_recorded = listed.is_recorded && session.as_ref().is_none_or(|it| it.is_last);
+        let is_recorded = listed.state.is_recorded && session.as_ref().is_none_or(|it| it.is_last);
         api::recordings::segments(&timeline, clip, is_recorded, &losses)
     }
 
@@ -92,11 +110,7 @@ impl Running {
     ) -> Result<usize, Error> {
         check_segment(&segment, &file)?;
         if !segment.is_imported() {
-            self.recordings
-                .recorder()
-                .repair()
-                .admit(key, &segment)
-                .await?;
+            self.recorder.repair().admit(key, &segment).await?;
         }
         let others = self.raft.others().await;
         let (wanted, mut copies, mut failures) =
@@ -113,7 +127,7 @@ impl Running {
             let stored = async {
                 let Some(origin) = origin else {
                     return self
-                        .recordings
+                        .store
                         .keep(key.clone(), segment, file.clone(), details)
                         .await;
                 };
@@ -163,38 +177,14 @@ impl Running {
 
     /// The file of a segment, from the first origin that has it whole.
     pub(super) async fn read(&self, key: &StreamKey, segment: Segment) -> Result<Bytes, Error> {
-        let query = SegmentQuery {
-            key: Some(key.into()),
-            segment: segment.to_string(),
-            ..SegmentQuery::default()
+        let whole = |file: BytesMut| {
+            Content::read(&segment, file.clone())?;
+            Ok(file.freeze())
         };
-        let most = segment.bytes.min(FILE_BYTES_MAX);
-        let mut others = ask_any(self.raft.others().await, SEGMENT_TIMEOUT, |origin| {
-            let query = query.clone();
-            node::task::boxed(async move {
-                let messages = RecordingsClient::new(origin).read(query).await?;
-                collect(messages.into_inner().boxed(), most).await
-            })
-        });
-        let own = tokio::time::timeout(SEGMENT_TIMEOUT, async {
-            let messages = self.recordings.read(Request::new(query)).await?;
-            collect(messages.into_inner(), most).await
-        });
-        let own = own
-            .await
-            .unwrap_or_else(|_| Err(Status::deadline_exceeded("too slow")));
-        let (mut next, mut is_complete) = (Some(own), true);
-        while let Some(answer) = next {
-            match answer {
-                Ok(file) if check_segment(&segment, &file).is_ok() => return Ok(file),
-                Ok(_) => {}
-                Err(status) => is_complete &= status.code() == Code::NotFound,
-            }
-            next = others.next().await;
-        }
-        match is_complete {
-            true => Err(Error::NotFound("no origin has this part".into())),
-            false => Err(incomplete()),
+        match self.reader.reader().read(key, &segment, &whole).await {
+            Ok(file) => Ok(file),
+            Err(Unreadable::Gone) => Err(Error::NotFound("no origin has this part".into())),
+            Err(Unreadable::Origin | Unreadable::Store) => Err(incomplete()),
         }
     }
 }
@@ -222,18 +212,4 @@ fn afford(timeline: &Timeline, part: &Range<u64>) -> Result<Permit, Error> {
 /// Whether every origin would refuse a segment for the same reason.
 fn is_final(why: &Status) -> bool {
     [Code::FailedPrecondition, Code::InvalidArgument].contains(&why.code())
-}
-
-/// Stops after the first message beyond `most` bytes.
-async fn collect(
-    mut messages: BoxStream<'static, Result<SegmentData, Status>>,
-    most: u64,
-) -> Result<Bytes, Status> {
-    let mut file = BytesMut::new();
-    while file.len() as u64 <= most
-        && let Some(message) = messages.next().await
-    {
-        file.extend_from_slice(&message?.data);
-    }
-    Ok(file.freeze())
 }

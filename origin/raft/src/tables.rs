@@ -8,6 +8,7 @@ use ledger::tables::{self, Outcome, Path, Schema, Transaction, Write};
 use ledger::{Command, Effect, Ledger, access};
 use member::Member;
 use model::LogIndex;
+use settings::follow::FOLLOWED;
 use tokio::sync::{oneshot, watch};
 use tonic::Status;
 use tracing::info;
@@ -155,7 +156,7 @@ impl Questions {
                 outcome,
             } => (number, outcome, &paths[..]),
         };
-        if settings::position(&before) != settings::position(ledger.tables()) {
+        if paths.iter().any(|path| FOLLOWED.contains(&path.table())) {
             raft.settings_changed().send_replace(());
         }
         if before.enabled().is_none() {

@@ -32,8 +32,16 @@ pub(super) async fn note_start(raft: &RaftHandle) -> Result<(), Status> {
     let (log, entry) = raft.read(|it| (it.name().0, it.applied().0)).await?;
     let wall_ms = node::clock::now_ms();
     let start = LogStart { entry, wall_ms };
-    let first = |_| Some(Started::of(&raft.tables(), log, start));
-    raft.update("", first).await
+    let stored = raft.tables().get::<Started>("").row;
+    if stored.is_some_and(|row| row.log == log) {
+        return Ok(());
+    }
+    let note = |draft: &mut Draft<'_>| {
+        let _ = draft.get::<Started>("");
+        draft.put("", Some(&Started::of(draft.peek(), log, start)));
+        Ok(())
+    };
+    raft.transact(note).await
 }
 
 /// The stream of a row.
@@ -47,7 +55,7 @@ pub async fn read(raft: &RaftHandle, key: &StreamKey) -> Result<Option<Row>, Sta
     raft.read(move |ledger| {
         let since = Epoch(ledger.tables().enabled()?.0);
         let found = ledger.tables().get::<Recording>(&key.to_string());
-        let (decisions, _) = settings::broadcast::decisions(ledger.tables(), &key);
+        let decisions = settings::broadcast::decisions(ledger.tables(), &key);
         let stream = ledger.stream(&key);
         let start = ledger.tables().get::<Started>("").row;
         let start = start.filter(|it| it.log == ledger.name().0);

@@ -1,13 +1,12 @@
-//! Starts and stops recordings as the [commands](super::orders) of operators and scripts, and the stops of
-//! [sessions](super::sessions), say.
+//! Starts and stops recordings as the [commands](super::orders) of operators and scripts, and the rows of broadcasts, say.
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use fabric::v1::recorded::State;
 use model::{Epoch, RecordMode, StreamKey};
+use recording::Session;
 use recording::broadcast::{Broadcast, Observation};
-use recording::sessions::Marks;
-use recording::{Recording, Session};
 use settings::channel::{Channel, ChannelName};
 use settings::record::Command;
 use tonic::Status;
@@ -53,7 +52,10 @@ impl Recorder {
         if is_fallback {
             return self.leave_out(hub, key, epoch);
         }
-        if self.stays_stopped(hub, (key, epoch, began), by, wanted.is_some()) {
+        if self.is_stopped(key, epoch) {
+            if wanted.is_some() {
+                hub.links().notify_recorded(by, State::Off);
+            }
             return;
         }
         let session =
@@ -65,6 +67,11 @@ impl Recorder {
         {
             let _ = notes.try_send((key.clone(), Note::Replaced(began)));
         }
+    }
+
+    /// Whether an operator has stopped the recording of this publish's broadcast.
+    pub fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
+        self.broadcasts().is_stopped(key, epoch)
     }
 
     /// The recording pauses during a fallback, until the next encoder publishes.
@@ -90,7 +97,7 @@ impl Recorder {
             && self.is_stopped(key, epoch)
         {
             if self.records_publish(key, epoch) {
-                info!(stream = %key, session = epoch.0, "an operator ends the session");
+                info!(stream = %key, %epoch, "an operator stops the recording of a broadcast");
                 self.shared.stop(hub, key);
             }
             return;
@@ -139,18 +146,15 @@ impl Recorder {
         self.broadcasts().reconsider(Some(key));
     }
 
-    /// Follows the commands and marks that any origin has stored.
+    /// Follows the commands and broadcasts that any origin has stored.
     pub(super) async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
-        tokio::join!(self.sessions().catch_up(), self.follow_rows(&hub, &raft));
-    }
-
-    async fn follow_rows(&self, hub: &Hub, raft: &RaftHandle) {
+        let (hub, raft) = (&*hub, &raft);
         let mut updates = raft.updates();
         let mut update = Update::All;
         loop {
             match update {
                 Update::Row(path) => {
-                    let ordered = path.key::<Command>().or(path.key::<Marks>());
+                    let ordered = path.key::<Command>();
                     let channel = path.key::<Channel>().and_then(|it| it.parse().ok());
                     if let Some(name) = &channel {
                         self.stop_renditions(hub, raft, name);
@@ -163,10 +167,6 @@ impl Recorder {
                     let broadcast = path.key::<Broadcast>().map(settings::broadcast::stream_of);
                     if let Some(key) = broadcast.and_then(stream_named) {
                         self.follow_broadcast(hub, &key);
-                    }
-                    let recorded = path.key::<Recording>().or(path.key::<Marks>());
-                    if let Some(key) = recorded.and_then(stream_named) {
-                        self.sessions().follow(&key).await;
                     }
                 }
                 Update::All => {
@@ -182,13 +182,6 @@ impl Recorder {
                     self.broadcasts().reconsider(None);
                     for (key, _) in hub.each_stream() {
                         self.follow_broadcast(hub, &key);
-                    }
-                    let tables = raft.tables();
-                    let marked = tables.rows::<Marks>().map(|(name, _)| stream_named(name));
-                    let marked: Vec<StreamKey> = marked.flatten().collect();
-                    for key in &marked {
-                        self.follow_order(hub, key);
-                        self.sessions().follow(key).await;
                     }
                 }
             }

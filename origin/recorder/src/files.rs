@@ -12,14 +12,13 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, UNIX_EPOCH};
 
-use bytes::BytesMut;
 use model::{Epoch, StreamKey, VhostName};
 use node::problems::LastError;
 use recording::{Content, Entry, Exporter, Format, Segment, Timeline};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use super::elsewhere::Elsewhere;
+use super::ClusterReader;
 use super::notices::{Event, Notices};
 use origin_config::Rules;
 
@@ -51,7 +50,7 @@ struct Writer {
     rules: Arc<Rules>,
     /// Notes about files that are being written.
     notes: PathBuf,
-    elsewhere: Elsewhere,
+    recordings: ClusterReader,
     notices: Notices,
     publishes: BTreeMap<(StreamKey, Epoch), Publish>,
     error: LastError,
@@ -71,7 +70,7 @@ impl Files {
     pub(super) fn start(
         rules: Arc<Rules>,
         notes: PathBuf,
-        elsewhere: Elsewhere,
+        recordings: ClusterReader,
         notices: Notices,
         error: LastError,
     ) -> io::Result<(Self, Option<JoinHandle<()>>)> {
@@ -82,7 +81,7 @@ impl Files {
         let mut writer = Writer {
             rules: rules.clone(),
             notes,
-            elsewhere,
+            recordings,
             notices,
             publishes: BTreeMap::new(),
             error,
@@ -165,7 +164,7 @@ impl Writer {
 
     /// The segments of each file of a publish. They depend on the recording alone.
     async fn parts(&self, key: &StreamKey, epoch: Epoch) -> BTreeMap<u64, Vec<Segment>> {
-        let timeline = self.elsewhere.of_publish(key, epoch).await;
+        let timeline = self.recordings.of_publish(key, epoch).await;
         let length_ms = self.rules.of(key).files.length_ms();
         let mut parts: BTreeMap<u64, Vec<Segment>> = BTreeMap::new();
         for entry in timeline.entries() {
@@ -185,7 +184,7 @@ impl Writer {
         }
         match self.write_all(key, epoch, segments).await {
             Ok(()) => self.error.set(None),
-            Err(_) if self.elsewhere.has_deleted(key, segments).await => {
+            Err(_) if self.recordings.has_deleted(key, segments).await => {
                 info!(stream = %key, "a recording was deleted or replaced before its file was written");
             }
             Err(error) => {
@@ -310,9 +309,8 @@ impl Writer {
     }
 
     async fn content(&self, key: &StreamKey, entry: &Entry) -> io::Result<Content> {
-        let file = self.elsewhere.read(key, &entry.segment).await;
-        let file = file.map_err(|status| io::Error::other(status.message().to_owned()))?;
-        Content::read(&entry.segment, BytesMut::from(&file[..])).map_err(io::Error::other)
+        let content = self.recordings.reader().content(key, &entry.segment).await;
+        content.map_err(io::Error::other)
     }
 }
 

@@ -29,7 +29,7 @@ use recording::manifest::Change;
 
 use self::aliases::first_alias;
 use self::indexes::Indexes;
-pub use self::listing::Wanted;
+pub use self::listing::{Listed, Wanted};
 use self::manifests::{Manifests, stamp};
 use self::markers::Marker;
 use origin_config::Record;

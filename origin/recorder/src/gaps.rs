@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use problems::{Code, Inspection, Subject};
 
-use super::{Elsewhere, Shared};
+use super::{ClusterReader, Shared};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -14,7 +14,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const LISTINGS: usize = 8;
 
 impl Shared {
-    pub(super) async fn check_gaps(self: Arc<Self>, origins: Elsewhere) {
+    pub(super) async fn check_gaps(self: Arc<Self>, origins: ClusterReader) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let due = self.gaps.lock().due(Instant::now());

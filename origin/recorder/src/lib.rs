@@ -17,10 +17,10 @@
 mod broadcasts;
 mod bucket;
 pub mod catalog;
+mod cluster_reader;
 mod commands;
 mod copies;
 mod copying;
-mod elsewhere;
 mod files;
 mod folder;
 mod gaps;
@@ -29,7 +29,7 @@ mod orders;
 mod progress;
 mod reading;
 mod repair;
-mod sessions;
+mod start;
 mod stores;
 mod storing;
 mod tails;
@@ -62,17 +62,16 @@ pub use self::broadcasts::Broadcasts;
 pub use self::bucket::{Age, Bucket, Problem, Retries};
 use self::catalog::Note;
 pub use self::catalog::stream_named;
+pub use self::cluster_reader::ClusterReader;
 use self::copying::Copying;
-pub use self::elsewhere::Elsewhere;
 use self::files::Files;
-pub use self::folder::{Folder, Wanted};
+pub use self::folder::{Folder, Listed, Wanted};
 use self::notices::{Event, Notices, Sending};
 use self::orders::Orders;
 pub use self::orders::{from_wire, to_wire};
-use self::progress::{Counts, Outcomes};
+use self::progress::{Counts, Outcomes, SlowListing};
 use self::reading::Reader;
 pub use self::repair::Repair;
-pub use self::sessions::Sessions;
 use self::stores::Stores;
 use self::storing::Storing;
 use self::teller::Teller;
@@ -113,6 +112,8 @@ pub struct Recorder {
     /// Writes files for people.
     files: Arc<Mutex<Option<JoinHandle<()>>>>,
     repair: Repair,
+    token_fingerprint: Bytes,
+    slow_listing: SlowListing,
     /// The repair, the follower of commands, the broadcasts, and the check for gaps.
     tasks: Arc<Mutex<JoinSet<()>>>,
     /// These end when they have copied and noted the last segment.
@@ -135,7 +136,8 @@ struct Shared {
     on_request: bool,
     rules: Arc<Rules>,
     orders: Orders,
-    sessions: Sessions,
+    /// See [`Recorder::has_started`].
+    has_started: watch::Sender<bool>,
     broadcasts: Broadcasts,
     notes: mpsc::WeakSender<(StreamKey, Note)>,
     notices: Mutex<Option<Notices>>,
@@ -230,23 +232,19 @@ impl Recorder {
         let copies = copies.or(remote.as_ref().map(|_| NonZeroU64::MIN));
         let (notices, sending) = Notices::start(
             config.record.notify_url.clone(),
-            Elsewhere::new(raft.clone()),
+            ClusterReader::new(raft.clone()),
         )
         .map_err(io::Error::other)?;
         let (copying, copier) = Copying::start(copies, stores, repair.clone());
-        let sessions = Sessions::new(
-            raft.clone(),
-            config.record.session_gap,
-            config.admin.fingerprint().into(),
-        );
+        let gap_ms = u64::try_from(config.record.session_gap.as_millis()).unwrap_or(u64::MAX);
         let shared = Arc::new(Shared {
             notices: Mutex::new(Some(notices.clone())),
             output: hub.links().number_output(),
             on_request: config.record.on_request,
             rules: rules.clone(),
             orders: Orders::open(raft.clone(), config.folder().join("record-orders"))?,
-            broadcasts: Broadcasts::new(raft.clone(), hub.clone(), folder.clone(), sessions.gap_ms),
-            sessions,
+            broadcasts: Broadcasts::new(raft.clone(), hub.clone(), folder.clone(), gap_ms),
+            has_started: watch::Sender::default(),
             notes: notes.downgrade(),
             registry: Mutex::default(),
             fallbacks: Mutex::default(),
@@ -262,7 +260,7 @@ impl Recorder {
         let (files, writer_of_files) = Files::start(
             rules,
             config.folder().join("record-files"),
-            Elsewhere::new(raft.clone()),
+            ClusterReader::new(raft.clone()),
             notices,
             watched(Code::FileFailed, "record.files"),
         )?;
@@ -296,6 +294,8 @@ impl Recorder {
             sending: Arc::new(Mutex::new(Some(sending))),
             files: Arc::new(Mutex::new(writer_of_files)),
             repair,
+            token_fingerprint: config.admin.fingerprint().into(),
+            slow_listing: SlowListing::default(),
             tasks: Arc::default(),
             finishing: Arc::new(Mutex::new(vec![copier, noting])),
         };
@@ -305,8 +305,12 @@ impl Recorder {
 
     fn start_tasks(&self, hub: &Arc<Hub>, raft: &RaftHandle, lead: watch::Receiver<Leadership>) {
         let follow = self.clone().follow_orders(hub.clone(), raft.clone());
-        let check = self.shared.clone().check_gaps(Elsewhere::new(raft.clone()));
+        let check = self
+            .shared
+            .clone()
+            .check_gaps(ClusterReader::new(raft.clone()));
         let mut tasks = self.tasks.lock();
+        tasks.spawn(node::task::boxed(self.clone().catch_up(raft.clone())));
         tasks.spawn(node::task::boxed(follow));
         tasks.spawn(node::task::boxed(check));
         let this = self.clone();
@@ -329,6 +333,7 @@ impl Recorder {
             .inspect(|key| hub.publication(key).is_some(), inspection);
         shared.inspect_gaps(inspection);
         self.repair.inspect(inspection);
+        self.slow_listing.inspect(inspection);
         let mut registry = shared.registry.lock();
         let reads = shared.ready.lock().reads.clone();
         let unwritten = shared.unwritten.lock();
@@ -346,6 +351,24 @@ impl Recorder {
     /// Keeps the stores and the catalog equal.
     pub const fn repair(&self) -> &Repair {
         &self.repair
+    }
+
+    /// The publishes that this origin carries, with their broadcasts.
+    pub fn broadcasts(&self) -> &Broadcasts {
+        &self.shared.broadcasts
+    }
+
+    /// Identifies this origin's admin token, by which edges check tickets.
+    pub fn token_fingerprint(&self) -> Bytes {
+        self.token_fingerprint.clone()
+    }
+
+    /// Lists the folder of a stream for a reader. Blocks.
+    pub fn listing(&self, key: &StreamKey, wanted: &Wanted) -> io::Result<Listed> {
+        let began = Instant::now();
+        let listed = self.folder.listing(key, wanted);
+        self.slow_listing.note(key, began.elapsed());
+        listed
     }
 
     /// The files.

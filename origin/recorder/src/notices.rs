@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::warn;
 
-use super::elsewhere::Elsewhere;
+use super::ClusterReader;
 
 /// Notices that wait to be taken. Others are dropped.
 const NOTICES_MAX: usize = 10_000;
@@ -48,14 +48,14 @@ pub(super) struct Sending(Option<tokio::task::JoinHandle<()>>);
 struct Server {
     address: Secret,
     client: reqwest::Client,
-    elsewhere: Elsewhere,
+    recordings: ClusterReader,
 }
 
 impl Notices {
     /// Must be called in a tokio runtime. Without an address there are no notices.
     pub(super) fn start(
         address: Option<Secret>,
-        elsewhere: Elsewhere,
+        recordings: ClusterReader,
     ) -> Result<(Self, Sending), Failure> {
         let Some(address) = address else {
             return Ok((Self(None), Sending(None)));
@@ -71,7 +71,7 @@ impl Notices {
         let server = Server {
             address,
             client,
-            elsewhere,
+            recordings,
         };
         let (notices, queue) = mpsc::channel(NOTICES_MAX);
         let task = node::task::spawn(run(Arc::new(server), queue));
@@ -123,14 +123,14 @@ impl Server {
         let recorded = match event {
             // This check must not wait for the Raft log, or it would find the first segment of this origin.
             Event::Begin => {
-                let segments = self.elsewhere.segments(key).await;
+                let segments = self.recordings.segments(key).await;
                 Timeline::new(
                     segments
                         .into_iter()
                         .filter(|segment| segment.epoch == epoch),
                 )
             }
-            Event::Done => self.elsewhere.outline_of_publish(key, epoch).await,
+            Event::Done => self.recordings.outline_of_publish(key, epoch).await,
             Event::File(_) => Timeline::default(),
         };
         let stream = key.path();

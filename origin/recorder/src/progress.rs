@@ -1,6 +1,7 @@
 //! Compares the progress of recordings with the clock, and records their events.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use model::{Epoch, StreamKey};
@@ -121,5 +122,37 @@ impl Counts {
             failure: self.failure.as_deref(),
         };
         self.watch.inspect(&progress, &|| key.path(), inspection);
+    }
+}
+
+/// A listing of a folder that takes this long is a problem.
+const SLOW_LISTING: Duration = Duration::from_secs(1);
+
+/// The stream whose folder was last listed slowly, with the time and the duration of that listing. Clones are the same.
+#[derive(Clone, Default)]
+pub(super) struct SlowListing(Arc<Mutex<Option<(StreamKey, Instant, Duration)>>>);
+
+impl SlowListing {
+    pub(super) fn note(&self, key: &StreamKey, took: Duration) {
+        let mut last = self.0.lock();
+        if took >= SLOW_LISTING {
+            *last = Some((key.clone(), Instant::now(), took));
+        } else {
+            last.take_if(|(slow, ..)| slow == key);
+        }
+    }
+
+    pub(super) fn inspect(&self, inspection: &mut Inspection) {
+        let last = self.0.lock().clone();
+        if let Some((key, _, took)) =
+            last.filter(|(_, at, _)| at.elapsed() < inspection.settings.remember)
+        {
+            let cause = format!(
+                "Listing the recording of {} took {:.1} s.",
+                key.path(),
+                took.as_secs_f64()
+            );
+            inspection.find_here(Code::ListingSlow, "record.folder", &cause);
+        }
     }
 }

@@ -151,7 +151,6 @@ impl Peer {
         let unpack = |list: &[u8]| {
             packed::unpack(list).ok_or_else(|| Status::internal("the list is damaged"))
         };
-        let is_asked = |segment: &Segment| extent.walls().contains(&segment.wall_ms);
         within(LIST_TIMEOUT, async {
             let mut lists = self.client().inventory(query).await?.into_inner();
             let (mut offered, mut damaged) = (Outline::default(), Vec::new());
@@ -161,9 +160,6 @@ impl Peer {
                     damaged.extend(unpack(&list.damaged)?);
                 }
             }
-            // An origin of 0.4.0 lists all days.
-            offered.segments.retain(is_asked);
-            damaged.retain(is_asked);
             let inventory = Inventory {
                 offered: offered.segments,
                 damaged,
@@ -194,7 +190,7 @@ impl Peer {
 
     /// Its copy of a segment.
     pub(super) async fn read(&self, key: &StreamKey, segment: &Segment) -> Result<Bytes, Status> {
-        let read = super::elsewhere::load(self.client(), key, segment);
+        let read = node_recordings::read_from(self.origin.clone(), key, segment);
         within(COPY_TIMEOUT, read).await.map(Bytes::from)
     }
 

@@ -30,8 +30,7 @@ impl Recorder {
         let (by, key, epoch) = (OnLink { link, id }, &of.key, of.end.epoch);
         // An origin was recording the publish, so only a stop from before its last frame excludes the tail.
         let command = self.shared.orders.newest(key);
-        let is_stopped = self.sessions().stop_of(key, epoch, of.began).is_some()
-            || self.broadcasts().is_stopped(key, epoch)
+        let is_stopped = self.broadcasts().is_stopped(key, epoch)
             || command.is_some_and(|it| !it.is_on && it.at_ms < of.read_micros / 1000);
         let is_covered =
             (of.resumed_in).is_some_and(|it| !self.broadcasts().lacks_standby(key, epoch, it));

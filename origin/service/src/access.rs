@@ -77,17 +77,6 @@ impl Service {
         }
     }
 
-    /// Waits until the edges enforce the settings that this origin has. Returns the edges that do not in time.
-    pub async fn until_enforced(&self) -> Vec<String> {
-        self.reports.unconfirmed(self.position()).await
-    }
-
-    fn position(&self) -> u64 {
-        settings::position(&self.raft.tables())
-            .unwrap_or_default()
-            .0
-    }
-
     async fn change_key(&self, change: Change, now: u64) -> Result<(), Status> {
         self.raft.transact(|it| key::change(it, &change, now)).await
     }
@@ -121,7 +110,9 @@ impl access_server::Access for Service {
         request: Request<AccessChange>,
     ) -> Result<Response<AccessChanged>, Status> {
         let now = unix_seconds();
-        match request.into_inner().change {
+        let change = request.into_inner().change;
+        let revokes = matches!(change, Some(Asked::Revoke(_)));
+        match change {
             Some(Asked::Ban(ban)) => {
                 self.check_bannable(&ban).await?;
                 self.ban(&ban, now).await?;
@@ -145,8 +136,14 @@ impl access_server::Access for Service {
                 return Err(Status::invalid_argument(why));
             }
         }
-        let changed = self.position();
-        let unconfirmed = self.reports.unconfirmed(changed).await;
+        let changed = settings::position(&self.raft.tables())
+            .unwrap_or_default()
+            .0;
+        let unconfirmed = if revokes {
+            self.reports.unconfirmed_closing().await
+        } else {
+            self.reports.unconfirmed().await
+        };
         Ok(Response::new(AccessChanged {
             changed,
             unconfirmed,

@@ -1,4 +1,4 @@
-//! Sends the followed tables to edges. [`settings::follow`] decides what the messages contain.
+//! Sends the followed tables to edges, and grants their leases. [`settings::follow`] and [`settings::lease`] decide.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::settings_server::{self, SettingsServer};
-use fabric::v1::{SettingsRow, SettingsRows, SettingsWanted};
-use model::LogIndex;
-use settings::Tables;
+use fabric::v1::{SettingsHolder, SettingsLease, SettingsRow, SettingsRows, SettingsWanted};
+use model::{EdgeId, LogIndex};
 use settings::follow::{self, FOLLOWED};
+use settings::{Draft, Tables, lease};
 use tokio::sync::{mpsc, watch};
 use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
@@ -18,6 +18,7 @@ use tonic::{Request, Response, Status};
 use super::slots::Slots;
 use origin_config::limits::Limits;
 use origin_raft::{Leadership, RaftHandle, unix_seconds};
+use origin_recorder::Recorder;
 
 /// Messages that wait for an edge. The next change is computed when the edge has taken the previous one.
 const MESSAGES_AHEAD: usize = 2;
@@ -30,6 +31,7 @@ const BARRIER_TIMEOUT: Duration = Duration::from_secs(2);
 pub struct Service {
     raft: RaftHandle,
     lead: watch::Receiver<Leadership>,
+    recorder: Recorder,
     slots: Slots,
 }
 
@@ -41,13 +43,38 @@ struct Flags {
 }
 
 impl Service {
-    pub fn new(raft: RaftHandle, lead: watch::Receiver<Leadership>, limits: &Limits) -> Self {
+    pub fn new(
+        raft: RaftHandle,
+        lead: watch::Receiver<Leadership>,
+        recorder: Recorder,
+        limits: &Limits,
+    ) -> Self {
         let slots = Slots::per_link(limits);
-        Self { raft, lead, slots }
+        Self {
+            raft,
+            lead,
+            recorder,
+            slots,
+        }
     }
 
     pub fn server(self) -> SettingsServer<Self> {
         SettingsServer::new(self).max_encoding_message_size(GRPC_MESSAGE_MAX)
+    }
+
+    /// Lists the edge as a holder, and returns the position that has every acknowledged change.
+    async fn grant(&self, edge: &EdgeId) -> Option<LogIndex> {
+        self.recorder.until_started().await;
+        let fault = self.raft.disk_fault().borrow().clone();
+        // The only voter commits no change while it cannot write.
+        if !fault.is_some_and(|fault| fault.is_read_only()) {
+            let list = |draft: &mut Draft<'_>| {
+                lease::list(draft, edge.as_str());
+                Ok(())
+            };
+            self.raft.transact(list).await.ok()?;
+        }
+        settings::position(&self.raft.tables())
     }
 
     async fn send(mut self, have: LogIndex, to: &mpsc::Sender<Result<SettingsRows, Status>>) {
@@ -65,8 +92,8 @@ impl Service {
             };
             let now = Arc::new(self.raft.tables().part(&FOLLOWED));
             // Before the origin has read its log and the migration is complete, it would say that there are no settings.
-            if let Some(position) = settings::position(&now) {
-                let has_same = (position == have && have.0 != 0).then_some(&now);
+            if settings::position(&now).is_some() {
+                let has_same = (sent.is_none() && follow::is_at(&now, have)).then_some(&now);
                 let before = sent.as_ref().map(|it| &it.0).or(has_same);
                 let is_sent = |(tables, old): &(Arc<Tables>, Flags)| {
                     *old == flags && follow::are_same(tables, &now)
@@ -108,6 +135,20 @@ impl settings_server::Settings for Service {
         });
         Ok(slot.respond(ReceiverStream::new(messages)))
     }
+
+    async fn renew(
+        &self,
+        request: Request<SettingsHolder>,
+    ) -> Result<Response<SettingsLease>, Status> {
+        self.raft.running()?;
+        let edge = EdgeId::new(&request.get_ref().edge);
+        let edge = edge.map_err(|why| Status::invalid_argument(why.to_string()))?;
+        let granted = tokio::time::timeout(lease::GRANT_TIMEOUT, self.grant(&edge)).await;
+        Ok(Response::new(SettingsLease {
+            position: granted.ok().flatten().unwrap_or_default().0,
+            token_fingerprint: self.recorder.token_fingerprint(),
+        }))
+    }
 }
 
 fn rows(sent: Option<&Tables>, now: &Tables, flags: Flags) -> Vec<SettingsRows> {
@@ -123,6 +164,7 @@ fn rows(sent: Option<&Tables>, now: &Tables, flags: Flags) -> Vec<SettingsRows> 
         has_more: message.has_more,
         is_behind: flags.is_behind,
         is_read_only: flags.is_read_only,
+        grants_leases: true,
         now: unix_seconds(),
     });
     messages.collect()

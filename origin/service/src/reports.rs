@@ -4,8 +4,9 @@
 //! |---|---|
 //! | learn what runs | [`Reports::view`] |
 //! | list, close or call clients | [`Reports::ask_edges`], [`Reports::ask_edge`] |
-//! | wait until a setting is in force | [`Reports::unconfirmed`] |
+//! | wait until a setting is in force | [`Reports::unconfirmed`], [`Reports::until_leases_follow`] |
 
+mod confirmation;
 mod own;
 mod questions;
 

@@ -19,7 +19,7 @@ use crate::watching::Watched;
 use crate::webhook::spool;
 use hub::Hub;
 use origin_apps::Apps;
-use origin_operators::{Backups, Running};
+use origin_operators::Parts;
 use origin_raft::{Input, Leadership, MemberState, RaftHandle};
 use origin_recorder::Recorder;
 use origin_service as service;
@@ -145,7 +145,9 @@ impl Origin {
         reporting.spawn(node::task::boxed(members));
         let directory = SharedDirectory::default();
         metrics::of_directory(&metrics, directory.clone());
-        let following = service::following::Service::new(raft.clone(), lead.clone(), limits);
+        let following =
+            service::following::Service::new(raft.clone(), lead.clone(), recorder.clone(), limits);
+        reporting.spawn(node::task::boxed(reports.clone().retire_leases()));
         let access = service::access::Service::new(raft.clone(), reports.clone());
         let recordings =
             service::recordings::Service::new(raft.clone(), hub.clone(), recorder.clone());
@@ -180,7 +182,7 @@ impl Origin {
                 webhook.run(problems.clone(), told.clone()),
             ));
         }
-        operators.start(Running {
+        reporting.spawn(operators.start(Parts {
             problems: problems.clone(),
             jobs: jobs.clone(),
             raft: raft.clone(),
@@ -189,12 +191,9 @@ impl Origin {
             access: access.clone(),
             recordings: recordings.clone(),
             apps: scripts.clone(),
-            backups: Backups::new(config.folder().join("apps")),
-        });
-        let session_gap = config.record.session_gap;
-        let counting = operators.clone().count_audience(lead.clone(), session_gap);
-        reporting.spawn(node::task::boxed(counting));
-        reporting.spawn(node::task::boxed(operators.clone().sweep_chats()));
+            app_files: config.folder().join("apps"),
+            session_gap: config.record.session_gap,
+        }));
         let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
         let member = raft.clone();

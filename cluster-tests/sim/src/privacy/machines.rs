@@ -300,12 +300,8 @@ impl Machines {
             .collect()
     }
 
-    /// As an edge gets them.
     fn grouping(&self) -> Grouping {
-        let encoded = broadcast::decisions(self.ledger.tables(), &self.stream)
-            .0
-            .encode();
-        let decisions = Arc::new(recording::sessions::Decisions::decode(&encoded).unwrap());
+        let decisions = Arc::new(broadcast::decisions(self.ledger.tables(), &self.stream));
         Grouping {
             decisions,
             gap_ms: GAP_MS,

@@ -47,6 +47,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("node", &["budget", "model", "problems"]),
     ("node-admin", &["api", "model", "node"]),
     ("node-lease", &["ledger", "model", "node"]),
+    ("node-recordings", &["fabric", "ledger", "model", "node", "recording"]),
     ("node-reporter", &["fabric", "node", "problems", "reports"]),
     ("node-allocator", &["node"]),
     ("script", &["amf"]),
@@ -64,8 +65,8 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     ("edge-cluster", &[
         "access", "amf", "api", "chat", "client", "edge-config", "edge-observe", "edge-runtime", "fabric", "group",
-        "jobs", "ledger", "model", "node", "node-lease", "problems", "recording", "relay", "rtmfp", "session",
-        "settings",
+        "jobs", "ledger", "model", "node", "node-lease", "node-recordings", "problems", "recording", "relay",
+        "rtmfp", "session", "settings",
     ]),
     ("edge-access", &[
         "access", "amf", "api", "client", "edge-cluster", "edge-config", "edge-observe", "edge-runtime",
@@ -114,12 +115,13 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "problems", "settings",
     ]),
     ("origin-recorder", &[
-        "access", "api", "fabric", "flv", "hub", "ledger", "media", "model", "node", "origin-config",
-        "origin-raft", "problems", "recording", "script", "settings",
+        "access", "api", "fabric", "flv", "hub", "ledger", "media", "model", "node", "node-recordings",
+        "origin-config", "origin-raft", "problems", "recording", "script", "settings",
     ]),
     ("origin-apps", &[
         "amf", "api", "client", "fabric", "flv", "group", "ledger", "media", "model", "node", "node-lease",
-        "origin-config", "origin-raft", "origin-recorder", "recording", "script", "session", "settings",
+        "node-recordings", "origin-config", "origin-raft", "origin-recorder", "recording", "script", "session",
+        "settings",
     ]),
     ("origin-service", &[
         "access", "amf", "api", "fabric", "group", "hub", "jobs", "ledger", "media", "member", "model",
@@ -128,8 +130,8 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     ("origin-operators", &[
         "access", "api", "audience", "chat", "fabric", "hub", "jobs", "ledger", "model", "node", "node-admin",
-        "origin-apps", "origin-raft", "origin-recorder", "origin-service", "problems", "recording", "reports",
-        "settings",
+        "node-recordings", "origin-apps", "origin-raft", "origin-recorder", "origin-service", "problems", "recording",
+        "reports", "settings",
     ]),
     ("origin", &[
         "api", "fabric", "flv", "hub", "member", "model", "node", "node-admin", "node-allocator",

@@ -8,7 +8,7 @@ use selvage_cluster_tests::lab::fixture::{Fixture, cached};
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
 use selvage_cluster_tests::lab::process::PLANTED;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, tier, until, until_ok};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, tier, until};
 use serde_json::Value;
 
 use super::stage::{Site, encoder, index, worker};

@@ -3,16 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
-use fabric::v1::RecordingQuery;
 use model::StreamKey;
 use node::budget::{Account, Budget, Need, Permit};
-use node::origins::gather;
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::{Segment, Timeline};
 
-use super::listing::list;
-use super::{Bytes, Entry, Library, Missing, SEGMENT_TIMEOUT, cache};
+use super::{Bytes, Entry, Library, Missing, cache};
 use edge_config::limits::FOLDS_CACHE;
 use edge_config::prices;
 
@@ -78,45 +75,13 @@ impl Library {
                 },
                 Err(guard) => Some(guard),
             };
-            let (segments, entries) = library.list_fold(&place.0, &fold).await?;
+            let (segments, entries) = library.reader(&place.0).list_fold(&place.0, &fold).await?;
             match guard {
-                Some(guard) => drop(guard.insert(segments)),
-                None => known.insert(place.clone(), segments),
+                Some(guard) => drop(guard.insert(segments.into())),
+                None => known.insert(place.clone(), segments.into()),
             }
             Some(entries)
         });
         unfolded.await.flatten().ok_or(Missing::Origin)
-    }
-
-    /// Ends with the first answers that have all segments of the fold.
-    async fn list_fold(
-        &self,
-        key: &StreamKey,
-        fold: &Entry,
-    ) -> Option<(Arc<[Segment]>, Vec<Entry>)> {
-        let query = RecordingQuery {
-            key: Some(key.into()),
-            since_ms: fold.walls().start,
-            until_ms: fold.walls().end,
-            packed: true,
-            ..RecordingQuery::default()
-        };
-        let mut asked = gather(self.origins(key), SEGMENT_TIMEOUT, |it| {
-            list(it, query.clone())
-        });
-        let (mut segments, mut unanswered) = (Vec::new(), asked.asked());
-        while let Some(answer) = asked.next().await {
-            let Ok(lists) = answer else { continue };
-            unanswered -= usize::from(lists.iter().all(api::recordings::is_whole));
-            let listed = api::recordings::outline(&lists).segments.into_iter();
-            let frames = fold.segment.first..fold.segment.next;
-            segments.extend(
-                listed.filter(|it| it.epoch == fold.segment.epoch && frames.contains(&it.first)),
-            );
-            if let Some(entries) = fold.unfold(&segments, unanswered == 0) {
-                return Some((segments.into(), entries));
-            }
-        }
-        None
     }
 }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use model::StreamKey;
+use model::{LogIndex, StreamKey};
 use node::budget::{Account, Budget, Need, Permit};
 use parking_lot::Mutex;
 use quick_cache::Weighter;
@@ -22,7 +22,8 @@ use edge_config::prices;
 /// A segment that nobody asks for stays for this long, or up to twice as long.
 const UNUSED: Duration = Duration::from_secs(60);
 
-type Place = (StreamKey, Segment);
+/// A deletion changes the [generation](settings::erasure::generation), so that nobody finds the earlier segments.
+type Place = (StreamKey, LogIndex, Segment);
 
 /// A content, and whether it was asked for since the last expiry.
 type Kept = (Arc<Content>, Arc<AtomicBool>);
@@ -54,7 +55,7 @@ impl Deref for Loaded {
 }
 
 impl Weighter<Place, Kept> for Bytes {
-    fn weight(&self, (_, segment): &Place, _: &Kept) -> u64 {
+    fn weight(&self, (_, _, segment): &Place, _: &Kept) -> u64 {
         memory(segment).max(1)
     }
 }
@@ -86,7 +87,7 @@ impl Segments {
         });
         let in_use = Arc::new(InUse {
             _permit: account
-                .take(memory(&place.1), Need::Running)
+                .take(memory(&place.2), Need::Running)
                 .map_err(Missing::Memory)?,
             content: OnceCell::new_with(cached),
         });
@@ -114,11 +115,6 @@ impl Segments {
             Ok(content)
         };
         in_use.content.get_or_init(load).await;
-    }
-
-    pub(super) fn forget(&self, key: &StreamKey) {
-        self.cache.retain(|(of, _), _| of != key);
-        self.in_use.lock().retain(|(of, _), _| of != key);
     }
 
     /// Frees the memory of unused segments, for ever.

@@ -25,7 +25,7 @@ use node::budget::{CHECK_EVERY, Permit};
 use parking_lot::Mutex;
 use quick_cache::sync::Cache;
 use recording::sessions::{Clip, Which, content_disposition, file_name, parse_time};
-use recording::{EntityTag, File, Format, Reel, Segment, Sent, Timeline};
+use recording::{EntityTag, Entry, File, Format, Reel, Sent, Timeline};
 use tokio::time::Instant;
 use tracing::warn;
 
@@ -196,7 +196,7 @@ impl Downloads {
         };
         let first = clip.first(&found.newest);
         let first = first.map_err(|why| refuse(StatusCode::BAD_REQUEST, &why))?;
-        let content = match self.store.load_part(download.grant, &first.segment).await {
+        let content = match self.store.load_part(download.grant, first).await {
             Ok(content) => Some(content),
             Err(Missing::Gone) => None,
             Err(why) => return Err(missing(why, UNREADABLE).into()),
@@ -344,11 +344,7 @@ impl Downloads {
             .first()
             .filter(|_| !sender.is_head)
         {
-            match self
-                .store
-                .load_part(download.grant, &reel.entry.segment)
-                .await
-            {
+            match self.store.load_part(download.grant, &reel.entry).await {
                 Err(Missing::Memory(why)) => return short(why),
                 loaded => first = Some(loaded),
             }
@@ -403,7 +399,7 @@ impl Downloads {
                 // After an error, the client cannot take what it has for the whole file.
                 let loaded = match first {
                     Some(loaded) => loaded,
-                    None => load_patiently(&store, &grant, segment).await,
+                    None => load_patiently(&store, &grant, &reel.entry).await,
                 };
                 let Ok(content) = loaded.inspect_err(|why| grant.trace().fail((*why).into())) else {
                     return vec![Err(io::Error::other("a segment was lost"))];
@@ -431,11 +427,11 @@ impl Downloads {
 async fn load_patiently(
     store: &egress::Recordings,
     grant: &Grant<Play>,
-    segment: &Segment,
+    entry: &Entry,
 ) -> Result<Loaded, Missing> {
     let until = Instant::now() + WRITE_STALL;
     loop {
-        match store.load_part(grant, segment).await {
+        match store.load_part(grant, entry).await {
             Err(Missing::Memory(_)) if Instant::now() < until => {
                 tokio::time::sleep(CHECK_EVERY).await;
             }

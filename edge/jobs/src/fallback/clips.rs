@@ -146,7 +146,6 @@ async fn audience_changed(job: &Job) {
     }
 }
 
-/// An origin that does not answer takes nothing off the air.
 async fn is_still_open(job: &Job, clip: &Prepared) -> bool {
     let Ok(grant) = grant(&job.context, &job.rule.definition.slate.file, &job.stream) else {
         return true;

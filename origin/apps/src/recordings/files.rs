@@ -1,17 +1,17 @@
 //! Recordings as the files under `/streams` of an application.
 
-use bytes::BytesMut;
 use fabric::segments;
 use fabric::v1::SegmentQuery;
 use fabric::v1::segment_query::Step;
 use flv::file::Tag;
 use model::{Class, Frame, StreamKey};
-use recording::{Content, ImportQueue, Imported, Importer};
+use node_recordings::Wanted;
+use recording::sessions::Audience;
+use recording::{ImportQueue, Imported, Importer};
 use script::RecordingFile;
 use tonic::Status;
 
 use super::{Client, PATIENCE, Recordings};
-use origin_recorder::Elsewhere;
 
 impl Recordings {
     /// The stream at a path such as `_definst_/a`, in the application.
@@ -22,8 +22,7 @@ impl Recordings {
     #[expect(clippy::cast_precision_loss, reason = "far below 2^53")]
     pub(crate) async fn file(&self, path: &str) -> Option<RecordingFile> {
         let key = self.file_key(path)?;
-        let timeline = self.settled(&key).await.timeline_so_far(&key).await;
-        let timeline = self.for_viewers(&key, timeline);
+        let timeline = self.public_so_far(&key).await;
         let (first, last) = (timeline.entries().first()?, timeline.entries().last()?);
         Some(RecordingFile {
             bytes: timeline.bytes() as f64,
@@ -57,25 +56,34 @@ impl Recordings {
         let (from, to) = keys
             .filter(|(from, to)| from != to)
             .ok_or_else(|| Status::invalid_argument("the names are invalid or equal"))?;
-        let timeline = self.settled(&from).await.timeline(&from).await;
+        let listing = self.settled(&from, &Wanted::segments(0..u64::MAX)).await;
+        let timeline = &listing.timeline;
+        if listing.is_short() {
+            return Err(Status::unavailable(
+                "a store with a part of the recording does not answer",
+            ));
+        }
         if timeline.entries().is_empty() {
             return Err(Status::not_found("there is no such recording"));
         }
-        // A copy would show hidden sessions, and a rename without them would lose them.
-        if self.for_viewers(&from, timeline.clone()).entries() != timeline.entries() {
+        // A copy would show hidden broadcasts, and a rename without them would lose them.
+        if listing
+            .grouping
+            .for_audience(timeline, Audience::Viewer)
+            .0
+            .entries()
+            != timeline.entries()
+        {
             return Err(Status::failed_precondition(
-                "the recording has hidden, private or trimmed sessions",
+                "the recording has hidden, private or trimmed broadcasts",
             ));
         }
         let mut importer =
             Importer::new(node::clock::now_ms().saturating_sub(timeline.duration_ms()));
         let mut queue = ImportQueue::default();
         for entry in timeline.entries() {
-            let file = Elsewhere::new(self.raft.clone())
-                .read(&from, &entry.segment)
-                .await?;
-            let content = Content::read(&entry.segment, BytesMut::from(&file[..]));
-            let content = content.map_err(|damage| Status::data_loss(damage.to_string()))?;
+            let content = self.cluster.reader().content(&from, &entry.segment).await;
+            let content = content.map_err(|why| Status::unavailable(why.to_string()))?;
             // A segment that continues another one has its configurations.
             let configs = content
                 .in_force
@@ -121,7 +129,7 @@ impl Recordings {
             let messages = segments::store(key, name, &finished.data, details.clone());
             async move { origin.store(futures_util::stream::iter(messages)).await }
         };
-        segments::store_copies(self.origins(), PATIENCE, store)
+        segments::store_copies(self.cluster.origins(), PATIENCE, store)
             .await
             .map(drop)
     }

@@ -1,9 +1,7 @@
 //! `Stream.getOnMetaData`: the metadata of a recording or a VOD file.
 
 use amf::Value;
-use bytes::BytesMut;
 use model::Kind;
-use recording::Content;
 
 use super::Recordings;
 
@@ -11,11 +9,9 @@ impl Recordings {
     /// The fields that the publisher has set at the beginning, with the duration. `None` if there is no such recording.
     pub(crate) async fn metadata(&self, name: &str) -> Option<Value> {
         let key = self.key(name)?;
-        let origins = self.settled(&key).await;
-        let timeline = self.for_viewers(&key, origins.timeline_so_far(&key).await);
+        let timeline = self.public_so_far(&key).await;
         let segment = &timeline.entries().first()?.segment;
-        let file = origins.read(&key, segment).await.unwrap_or_default();
-        let content = Content::read(segment, BytesMut::from(&file[..])).ok();
+        let content = self.cluster.reader().content(&key, segment).await.ok();
         let frames = content.iter().flat_map(|it| {
             it.in_force
                 .iter()

@@ -22,7 +22,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The snapshots of this origin, the oldest first. Clones are the same.
 #[derive(Clone, Default)]
-pub(super) struct Snapshots(Arc<Mutex<VecDeque<Kept>>>);
+pub(crate) struct Snapshots(Arc<Mutex<VecDeque<Kept>>>);
 
 struct Kept {
     id: String,

@@ -7,9 +7,10 @@ use parking_lot::Mutex;
 use settings::channel::{Channel, ChannelName};
 use settings::request::{self, Change, Changed};
 
-use super::super::running::{CHANGE_TIMEOUT, Running, decided};
+use super::Channels;
+use crate::log::{CHANGE_TIMEOUT, decided};
 
-impl Running {
+impl Channels {
     pub(super) async fn delete_channel(
         &self,
         name: &ChannelName,
@@ -40,7 +41,7 @@ impl Running {
             *changed.lock() = request::change(draft, name, &change, now_ms)?;
             Ok(())
         };
-        let repair = self.recordings.recorder().repair();
+        let repair = self.recorder.repair();
         decided(
             2 * CHANGE_TIMEOUT,
             repair.delete_with(&stream, &delete_channel),
@@ -51,7 +52,7 @@ impl Running {
             .await;
         // An encoder is recorded until its edge has learned that the key is revoked.
         if was_live {
-            absent_is_none(self.delete_recording(&stream).await)?;
+            absent_is_none(self.recordings.delete_recording(&stream).await)?;
         }
         check_confirmed(&stored.unconfirmed)
     }
@@ -90,7 +91,7 @@ impl Running {
     /// Without its channel, a recording is kept only for `record.max_age`.
     async fn check_nothing_expires(&self, name: &ChannelName, row: &Channel) -> Result<(), Error> {
         let stream = name.stream();
-        let configured = self.recordings.recorder().configured_max_age(&stream);
+        let configured = self.recorder.configured_max_age(&stream);
         let is_longer = |kept: u64| kept == 0 || kept > configured.as_secs();
         if !configured.is_zero()
             && row.settings.keep_seconds.is_some_and(is_longer)
@@ -110,7 +111,7 @@ impl Running {
     }
 
     async fn has_recording(&self, stream: &StreamKey) -> Result<bool, Error> {
-        Ok(absent_is_none(self.recording(stream).await)?.is_some())
+        Ok(absent_is_none(self.recordings.recording(stream).await)?.is_some())
     }
 }
 

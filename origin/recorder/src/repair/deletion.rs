@@ -11,7 +11,7 @@ use tonic::Status;
 use tracing::info;
 
 use super::Repair;
-use crate::Elsewhere;
+use crate::ClusterReader;
 use crate::catalog::{self, Row};
 use origin_raft::not_enabled;
 
@@ -64,7 +64,7 @@ impl Repair {
             .and_then(|row| row.carrier)
         {
             Some(carrier) => {
-                Elsewhere::new(setup.raft.clone())
+                ClusterReader::new(setup.raft.clone())
                     .open_segment(carrier.as_str(), key)
                     .await?
             }
@@ -112,10 +112,10 @@ impl Repair {
                 settings::broadcast::note_import(draft, key, has_replaced);
                 Ok(())
             };
-            match raft.is_migrated() && step != ImportStep::Next {
-                true => raft.transact(note).await,
-                false => Ok(()),
+            if step == ImportStep::Next {
+                return Ok(());
             }
+            raft.transact(note).await
         };
         note(false).await?;
         self.change_import(key, |row| row.catalog.import(segment, step, row.live))

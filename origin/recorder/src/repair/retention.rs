@@ -116,8 +116,7 @@ impl Repair {
             }
             Step::Announce(before_ms) => self.change(|it| it.set_evicted_before(before_ms)),
             Step::Survey(key) => {
-                let (decisions, _) =
-                    settings::broadcast::decisions(&self.0.setup.raft.tables(), &key);
+                let decisions = settings::broadcast::decisions(&self.0.setup.raft.tables(), &key);
                 let held = self.with_folder(move |it| oldest(it, &key, &decisions));
                 return held.await.map(Answer::Survey);
             }

@@ -5,17 +5,15 @@ use std::time::Duration;
 use api::Error;
 use api::broadcasts::unknown;
 use api::recordings::incomplete;
-use model::{Epoch, LogIndex, StreamKey};
+use model::{Epoch, StreamKey};
 use node::clock::now_ms;
 use recording::repair::pass::Before;
-use recording::sessions::{Grouping, Inventory, Marks};
+use recording::sessions::Grouping;
 use recording::{Segment, Timeline};
 use settings::Draft;
-use tonic::Status;
 use tracing::info;
 
 use super::Repair;
-use crate::Sessions;
 use crate::catalog::{self, Row};
 use origin_raft::not_enabled;
 
@@ -27,14 +25,14 @@ const REMOVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Repair {
     /// Deletes a session in the log, and then in the stores that answer. `is_recorded` says whether the stream is being
-    /// recorded. Returns how many segments the session had, and the version of the decisions.
+    /// recorded. Returns how many segments the session had.
     pub async fn delete_session(
         &self,
-        sessions: &Sessions,
         key: &StreamKey,
         id: Epoch,
         is_recorded: bool,
-    ) -> Result<(usize, LogIndex), Error> {
+        gap_ms: u64,
+    ) -> Result<u64, Error> {
         let (raft, stores) = (&self.0.setup.raft, &self.0.setup.stores);
         raft.until_enabled().await?;
         raft.barrier().await?;
@@ -58,7 +56,7 @@ impl Repair {
         let timeline = gathered.outline().timeline(&row.catalog);
         let grouping = Grouping {
             decisions: row.catalog.decisions.clone(),
-            gap_ms: sessions.gap_ms,
+            gap_ms,
         };
         let session = match grouping.find(&timeline, Some(id)) {
             None if !is_all && is_short(&before, &timeline) => return Err(incomplete()),
@@ -73,38 +71,24 @@ impl Repair {
             let why = "the broadcast is still being recorded: end it first";
             return Err(Error::Refused(why.to_owned()));
         }
-        let (name, is_listed) = (key.to_string(), is_all || !is_short(&before, &timeline));
-        let (listed, is_migrated) = (&row.catalog.recording, raft.is_migrated());
-        let broadcast = session.to_row(&grouping.decisions, &timeline, listed);
-        let stored = is_all.then_some(Inventory {
-            segments: &segments,
-            newest: before.catalog.last,
-        });
+        let is_listed = is_all || !is_short(&before, &timeline);
+        let broadcast = session.to_row(&grouping.decisions, &timeline, &row.catalog.recording);
         let delete = &mut |row: &mut Row, draft: &mut Draft<'_>| {
-            if is_migrated {
-                settings::broadcast::change(draft, key, &broadcast, |it| it.delete(now_ms()));
-            } else {
-                // Last needed for release 0.4.0.
-                let mut marks: Marks = draft.get(&name).unwrap_or_default();
-                let applied = marks.apply(&session.delete(&timeline, listed, is_all), stored);
-                applied.map_err(|full| Status::resource_exhausted(full.to_string()))?;
-                draft.put(&name, Some(&marks));
-            }
-            row.catalog.decisions = settings::broadcast::decisions(draft.peek(), key).0.into();
+            settings::broadcast::change(draft, key, &broadcast, |stored| stored.delete(now_ms()));
+            row.catalog.decisions = settings::broadcast::decisions(draft.peek(), key).into();
             row.catalog
                 .note_deleted(segments.iter().copied(), is_listed);
             Ok(())
         };
         catalog::transact(raft, key, delete).await?;
-        let (_, version) = settings::broadcast::decisions(&raft.tables(), key);
-        let segments = usize::try_from(session.timeline().segments()).unwrap_or(usize::MAX);
+        let segments = session.timeline().segments();
         info!(stream = %key, broadcast = session.id().0, segments, "a broadcast is deleted");
         // The row may lack segments that were stored since the stores were listed.
         self.check(key);
         let (this, key) = (self.clone(), key.clone());
         let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
         let _ = tokio::time::timeout(REMOVE_TIMEOUT, removing).await;
-        Ok((segments, version))
+        Ok(segments)
     }
 }
 

@@ -21,7 +21,7 @@ use super::figures::{self, count};
 use super::info::{Code, Info};
 use super::statistics::{Cluster, listing};
 use super::users::Rights;
-use origin_recorder::Elsewhere;
+use origin_recorder::ClusterReader;
 
 /// Answers calls. Clones are the same.
 #[derive(Clone)]
@@ -401,7 +401,7 @@ impl Methods {
             .ok()
             .filter(|key| key.at.app == at.app)
             .ok_or_else(missing)?;
-        let timeline = Elsewhere::new(self.cluster.raft().clone())
+        let timeline = ClusterReader::new(self.cluster.raft().clone())
             .timeline_so_far(&key)
             .await;
         figures::recording(&timeline)

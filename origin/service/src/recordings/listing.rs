@@ -4,9 +4,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use fabric::limits::RECORDING_NAMES_MAX;
-use fabric::v1::{CatalogRow, RecordingList, RecordingQuery, RecordingSummary};
+use fabric::v1::{CatalogRow, RecordingList, RecordingQuery, RecordingSummary, SessionMarks};
 use ledger::tables::Schema as _;
 use model::StreamKey;
+use recording::sessions::Tickets;
 use recording::{Outline, Recording, Segment, packed};
 use tokio::time::Instant;
 use tonic::Status;
@@ -17,7 +18,7 @@ use origin_recorder::catalog::{self, Row};
 use origin_recorder::vod_files::Found;
 use origin_recorder::{Age, Problem, Recorder, Wanted, stream_named};
 
-/// How long an answer waits for the object store. Edges wait for 2 s, and ask again.
+/// How long an answer waits for the object store. The reader then asks again.
 const STORE_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// How long a list waits for the log. Without a majority it shows what this origin knows.
@@ -43,12 +44,12 @@ impl Service {
     }
 
     /// The answer to `List`.
-    pub async fn lists(
+    pub(super) async fn lists(
         &self,
         key: &StreamKey,
         query: &RecordingQuery,
     ) -> Result<Vec<RecordingList>, Status> {
-        let sessions = || Some(self.recorder.sessions().report(key, query.marks_only));
+        let sessions = || Some(self.sessions(key, query));
         if query.marks_only {
             return Ok(vec![RecordingList {
                 sessions: sessions(),
@@ -73,19 +74,51 @@ impl Service {
         {
             head.newest = newest.to_string();
         }
+        let outline = if query.since_ms == u64::MAX {
+            Outline::default()
+        } else {
+            self.list_stores(key, query, row.as_ref(), &mut head)
+                .await?
+        };
+        let carried = self.hub.publication(key).map(|(_, epoch)| epoch);
+        let mut lists = in_messages(&head, &outline, query.packed);
+        lists[0].sessions = sessions();
+        lists[0].catalog = row.map(
+            |Row {
+                 catalog, version, ..
+             }| CatalogRow {
+                row: catalog.recording.encode(),
+                version: version.0,
+                since: catalog.since.0,
+                // Media does not wait for the log.
+                bound: catalog.bound.max(carried.unwrap_or_default()).0,
+                last: catalog.last.max(carried.unwrap_or_default()).0,
+                start_entry: catalog.start.entry,
+                start_ms: catalog.start.wall_ms,
+            },
+        );
+        Ok(lists)
+    }
+
+    /// The segments in the folder, the object store and a VOD file. `head` gets the state of these stores.
+    async fn list_stores(
+        &self,
+        key: &StreamKey,
+        query: &RecordingQuery,
+        row: Option<&Row>,
+        head: &mut RecordingList,
+    ) -> Result<Outline, Status> {
         let wanted = wanted(query);
         let (of, asked) = (key.clone(), wanted.clone());
-        let own = self
-            .with_files(move |it| it.folder().listing(&of, &asked))
-            .await?;
+        let own = self.with_files(move |it| it.listing(&of, &asked)).await?;
         let (mut outline, mut oldest) = (own.outline, own.oldest);
         (head.store_is_slow, head.is_indexing) = (own.is_indexing, own.is_indexing);
-        let summary = row.as_ref().and_then(|row| row.catalog.recording.summary());
+        let summary = row.and_then(|row| row.catalog.recording.summary());
         let may_be_stored = summary.is_some() || !self.recorder.repair().knows_bucket().await;
         if let Some(bucket) = self.recorder.bucket()
             && (may_be_stored || bucket.may_probe())
         {
-            let recording = row.as_ref().map(|row| &row.catalog.recording);
+            let recording = row.map(|row| &row.catalog.recording);
             let listed = bucket
                 .list(key, recording, Age::Recent(STORE_TIMEOUT))
                 .await;
@@ -127,24 +160,31 @@ impl Service {
             }
         }
         head.oldest_ms = oldest.map_or(0, |segment| segment.wall_ms);
-        let carried = self.hub.publication(key).map(|(_, epoch)| epoch);
-        let mut lists = in_messages(&head, &outline, query.packed);
-        lists[0].sessions = sessions();
-        lists[0].catalog = row.map(
-            |Row {
-                 catalog, version, ..
-             }| CatalogRow {
-                row: catalog.recording.encode(),
-                version: version.0,
-                since: catalog.since.0,
-                // Media does not wait for the log.
-                bound: catalog.bound.max(carried.unwrap_or_default()).0,
-                last: catalog.last.max(carried.unwrap_or_default()).0,
-                start_entry: catalog.start.entry,
-                start_ms: catalog.start.wall_ms,
-            },
-        );
-        Ok(lists)
+        Ok(outline)
+    }
+
+    /// The rows of the stream's broadcasts, unless the caller has them.
+    fn sessions(&self, key: &StreamKey, query: &RecordingQuery) -> SessionMarks {
+        let gap_ms = self.recorder.broadcasts().setup().gap_ms;
+        if query.has_rows {
+            return SessionMarks {
+                gap_ms,
+                ..SessionMarks::default()
+            };
+        }
+        let (is_uncertain, tables) = (!self.recorder.has_started(), self.raft.tables());
+        let tickets = tables
+            .get::<Tickets>(&key.to_string())
+            .row
+            .filter(|_| query.marks_only);
+        SessionMarks {
+            version: settings::broadcast::version(&tables, key).0,
+            decisions: settings::broadcast::decisions(&tables, key).encode(),
+            token_fingerprint: self.recorder.token_fingerprint(),
+            tickets: tickets.map(|row| row.encode()).unwrap_or_default(),
+            is_uncertain,
+            gap_ms,
+        }
     }
 
     /// Waits until the last segments of a recording are written; false if they are not in time. Edges would take a list without

@@ -1,4 +1,4 @@
-//! Questions to edges about their clients and settings.
+//! Questions to edges about their clients.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub struct Answers {
     pub silent: Vec<String>,
 }
 
-enum Unanswered {
+pub(super) enum Unanswered {
     /// The edge is frozen or overloaded, or does not know the question.
     Silent,
     /// The edge has closed its connection, so it has ended.
@@ -38,21 +38,6 @@ impl Reports {
         boxed(self.answers(kind, Some(edge)))
     }
 
-    /// Waits until the settings up to this entry of the Raft log are in force at all edges, but no longer than
-    /// [`ANSWER_TIMEOUT`]. Returns the edges that have not confirmed them. An edge that has ended has no clients, and is not named.
-    pub async fn unconfirmed(&self, entry: u64) -> Vec<String> {
-        let answers = self.ask_each(Kind::Confirm(entry), None).await;
-        let late = answers.into_iter().filter(|(_, answer)| match answer {
-            Ok(answer) => answer.is_late,
-            Err(Unanswered::Silent) => true,
-            Err(Unanswered::Gone) => false,
-        });
-        let now = self.0.sources.problems.now();
-        let mut edges = self.0.state.lock().roster.frozen_edges(now);
-        edges.extend(late.map(|(edge, _)| edge));
-        edges.into_iter().collect()
-    }
-
     async fn answers(&self, kind: Kind, only: Option<&str>) -> Answers {
         let answers = self.ask_each(kind, only).await.into_iter();
         let answered = answers.filter_map(|(edge, it)| Some((edge, it.ok()?)));
@@ -66,7 +51,7 @@ impl Reports {
         Answers { by_edge, silent }
     }
 
-    async fn ask_each(
+    pub(super) async fn ask_each(
         &self,
         kind: Kind,
         only: Option<&str>,

@@ -92,6 +92,8 @@ pub struct Gate {
     wait: Duration,
     issued: IssuedKeys,
     knowledge: Knowledge,
+    /// See [`Self::set_contact`].
+    contact_until: Duration,
     /// The applications with a script; `None` until an origin has reported them.
     scripts: Option<BTreeSet<String>>,
     /// `None` until an origin has reported the rules for renditions.
@@ -129,6 +131,7 @@ impl Gate {
             wait: settings.wait,
             issued: IssuedKeys::default(),
             knowledge: Knowledge::None,
+            contact_until: Duration::MAX,
             scripts: None,
             suffixes: None,
             channels: BTreeMap::new(),
@@ -237,6 +240,12 @@ impl Gate {
         let is_better = knowledge > self.knowledge;
         self.knowledge = self.knowledge.max(knowledge);
         is_better
+    }
+
+    /// An origin has answered. Without a further answer, new plays of channels are refused from the uptime `until` on, because a
+    /// channel may have become private. Returns whether they were refused.
+    pub fn set_contact(&mut self, until: Duration, now: Now) -> bool {
+        std::mem::replace(&mut self.contact_until, until) <= now.uptime
     }
 
     /// An origin has reported the applications with a script. Returns whether it is the first report.
@@ -402,7 +411,10 @@ impl Gate {
                 .iter()
                 .any(|key| self.issued.find(key).is_some())
         };
+        let is_cut_off = now.uptime >= self.contact_until
+            && matches!(wanted, Wanted::Play(stream) if self.owner_of(stream).is_some());
         let lacks_keys = match (self.knowledge, wanted) {
+            _ if is_cut_off => true,
             (_, Wanted::Play(stream)) if self.is_privacy_unknown(stream) => true,
             (Knowledge::Confirmed, _) | (_, Wanted::Delete(_)) => false,
             // The name of the stream may be a key, which must not become public.
@@ -423,6 +435,7 @@ impl Gate {
         }
         let why = match wanted {
             _ if lacks_scripts => "The server has not reached an origin yet. Try again later.",
+            _ if is_cut_off => "The server has lost all origins. Try again later.",
             // It has the rights of a client without that key until the keys are confirmed.
             Wanted::Connect(_) => return Ok(false),
             Wanted::Play(_) if self.by_rules(&case.asked, now).is_ok() => return Ok(false),

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use messages::v1::{RecordingList, RecordingQuery};
 use model::StreamKey;
-use recording::{Segment, packed};
+use recording::Segment;
+use recording::listing::Answers;
+use recording::sessions::Decisions;
 
+use crate::Page;
 use crate::response::{ApplicationFile, ApplicationFiles, Paging, StoredSegments, StoredStreams};
-use crate::{Page, owned, recordings};
 
 /// The lists repeat the segments of the page before that began in its last millisecond. No recording has this many.
 const SAME_TIME_MAX: u64 = 1_000;
@@ -31,40 +32,31 @@ pub fn streams(all: &BTreeSet<StreamKey>, silent: &[String], page: &Page) -> Sto
     }
 }
 
-/// The query for the lists that [`segments`] needs for a page.
+/// What [`segments`] needs for a page: the wall time from which the stores list, and how many segments are enough.
 #[must_use]
-pub fn query(page: &Page, open: bool) -> RecordingQuery {
-    let digits = page.after.get(..13);
-    RecordingQuery {
-        follows: open,
-        since_ms: digits.and_then(|it| it.parse().ok()).unwrap_or_default(),
-        enough: (page.limit as u64).saturating_add(SAME_TIME_MAX),
-        ..RecordingQuery::default()
-    }
+pub fn extent(page: &Page) -> (u64, u64) {
+    let since_ms = page.after.get(..13).and_then(|digits| digits.parse().ok());
+    let enough = (page.limit as u64).saturating_add(SAME_TIME_MAX);
+    (since_ms.unwrap_or_default(), enough)
 }
 
 /// A page of the segments in the lists of the origins, except those that were deleted or replaced. Unlike an export, a backup
 /// also takes segments that are kept but not played.
 #[must_use]
-pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> StoredSegments {
-    let rows = lists.iter().filter_map(|list| list.catalog.as_ref());
-    let catalog = rows.max_by_key(|row| (row.version, row.bound));
-    let mut catalog = catalog.and_then(recordings::catalog).unwrap_or_default();
-    catalog.decisions = crate::sessions::Reports::of(lists).grouping.decisions;
-    let recorded = catalog.recording.summary().map(|it| it.epoch);
+pub fn segments(answers: Answers, rows: &Decisions, page: &Page) -> StoredSegments {
+    let (catalog, state) = (answers.catalog_with(rows), answers.state.clone());
+    let recorded = catalog.recording.summary().map(|listed| listed.epoch);
+    // A VOD file of the same name is listed like an import.
+    let is_vod = |it: &Segment| state.is_file && it.is_imported() && Some(it.epoch) != recorded;
     let mut first: BTreeMap<String, Segment> = BTreeMap::new();
-    for list in lists {
-        // A VOD file of the same name is listed like an import.
-        let is_vod = |it: &Segment| list.is_file && it.is_imported() && Some(it.epoch) != recorded;
-        for segment in packed::unpack(&list.packed).unwrap_or_default() {
-            let last = first.last_key_value().filter(|_| first.len() > page.limit);
-            if is_vod(&segment) || last.is_some_and(|(_, last)| segment.wall_ms > last.wall_ms) {
-                continue;
-            }
-            first.extend(Some((segment.to_string(), segment)).filter(|it| it.0 > page.after));
-            if first.len().saturating_sub(1) > page.limit {
-                first.pop_last();
-            }
+    for segment in answers.outline.segments.iter().copied() {
+        let last = first.last_key_value().filter(|_| first.len() > page.limit);
+        if is_vod(&segment) || last.is_some_and(|(_, last)| segment.wall_ms > last.wall_ms) {
+            continue;
+        }
+        first.extend(Some((segment.to_string(), segment)).filter(|it| it.0 > page.after));
+        if first.len().saturating_sub(1) > page.limit {
+            first.pop_last();
         }
     }
     let has_more = first.len() > page.limit && first.pop_last().is_some();
@@ -73,19 +65,19 @@ pub fn segments(lists: &[RecordingList], silent: &[String], page: &Page) -> Stor
         first.remove(&segment.to_string());
     }
     let is_whole = page.after.is_empty() && !has_more;
-    let is_short = (!silent.is_empty() || !lists.iter().all(recordings::is_whole))
+    let is_short = !state.is_all()
         && recorded.is_some()
-        && (!is_whole || recordings::is_short(lists, &recordings::join(lists)));
+        && (!is_whole || state.is_file || answers.join(rows).is_short());
     let total = first.len() + usize::from(has_more);
     StoredSegments {
         segments: first.into_keys().collect(),
-        live: lists.iter().any(|it| it.published),
-        carried: lists.iter().any(|it| it.carries),
-        recording: lists.iter().any(|it| it.recording),
-        open: lists.iter().find_map(|it| owned(&it.newest)),
+        live: state.is_live,
+        carried: state.is_carried,
+        recording: state.is_recorded,
+        open: state.open.map(|open| open.to_string()),
         complete: !is_short,
         expected: None,
-        silent: silent.to_vec(),
+        silent: state.silent,
         paging: Paging { next, total },
     }
 }
@@ -124,15 +116,12 @@ mod tests {
                 Vec::new(),
             );
             loop {
-                let lists = [&all[12..], &all[..20]].map(|some| {
-                    let skipped =
-                        some.partition_point(|it| it.wall_ms < query(&page, false).since_ms);
-                    RecordingList {
-                        packed: packed::pack(&some[skipped..]).into(),
-                        ..RecordingList::default()
-                    }
-                });
-                let listed = segments(&lists, &[], &page);
+                let mut answers = Answers::default();
+                for some in [&all[12..], &all[..20]] {
+                    let skipped = some.partition_point(|it| it.wall_ms < extent(&page).0);
+                    answers.outline.add_listed(&some[skipped..], &[]);
+                }
+                let listed = segments(answers, &Decisions::default(), &page);
                 assert!(listed.segments.len() <= limit);
                 seen.extend(listed.segments);
                 let Some(next) = listed.paging.next else {

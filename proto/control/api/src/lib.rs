@@ -35,7 +35,6 @@ pub mod recordings;
 mod request;
 pub mod response;
 pub mod routes;
-pub mod sessions;
 pub mod state;
 mod word;
 

@@ -2,19 +2,15 @@
 
 use std::ops::Range;
 
-use ledger::tables::Schema as _;
 use messages::v1::segment_query::Step;
-use messages::v1::{CatalogRow, RecordingList, RecordingSummary, SegmentQuery};
-use model::Epoch;
+use messages::v1::{RecordingSummary, SegmentQuery};
+use model::StreamKey;
 use recording::limits::FILE_BYTES_MAX;
-use recording::sessions::Clip;
-use recording::{
-    Catalog, Content, Entry, LogStart, Outline, Recording, Segment, Timeline, packed, seal,
-};
+use recording::sessions::{Clip, Tickets};
+use recording::{Content, Entry, Segment, Timeline, seal};
 
 use crate::input::Position;
-use crate::response::{self, Recordings, Segments};
-use crate::sessions::Reports;
+use crate::response::{self, Recordings, Segments, Ticket};
 use crate::{Error, Page};
 
 /// The position of a segment in its import.
@@ -149,62 +145,14 @@ pub fn incomplete() -> Error {
     )
 }
 
-/// The catalog that an origin has reported, without the decisions about sessions.
+/// A ticket that was issued at `now_ms`.
 #[must_use]
-pub fn catalog(row: &CatalogRow) -> Option<Catalog> {
-    Some(Catalog {
-        recording: Recording::decode(&row.row)?,
-        since: Epoch(row.since),
-        bound: Epoch(row.bound),
-        last: Epoch(row.last),
-        start: LogStart {
-            entry: row.start_entry,
-            wall_ms: row.start_ms,
-        },
-        ..Catalog::default()
-    })
-}
-
-/// Joins the packed lists of some origins.
-#[must_use]
-pub fn join(lists: &[RecordingList]) -> Timeline {
-    let decisions = Reports::of(lists).grouping.decisions;
-    let catalog = newest(lists).map(|catalog| Catalog {
-        decisions,
-        ..catalog
-    });
-    outline(lists).timeline(&catalog.unwrap_or_default())
-}
-
-/// Whether the stores of an origin have listed all that they have.
-#[must_use]
-pub fn is_whole(list: &RecordingList) -> bool {
-    !list.store_is_slow && list.store_error.is_empty()
-}
-
-/// The segments and folds in some packed lists.
-#[must_use]
-pub fn outline(lists: &[RecordingList]) -> Outline {
-    let mut all = Outline::default();
-    for list in lists {
-        all.add_listed(
-            &packed::unpack(&list.packed).unwrap_or_default(),
-            &list.folds,
-        );
+pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Ticket {
+    let path = key.path();
+    let path = model::url::encode_path(&path);
+    Ticket {
+        ticket: ticket.to_owned(),
+        until: now_ms.saturating_add(Tickets::VALID_MS) / 1_000,
+        page: format!("/recordings/{path}?{}={ticket}", Tickets::PARAMETER),
     }
-    all
-}
-
-/// Whether the catalog in these lists has more than their timeline, or there is none to tell.
-#[must_use]
-pub fn is_short(lists: &[RecordingList], timeline: &Timeline) -> bool {
-    let listed = newest(lists).map(|it| it.recording.summary().map_or(0, |it| it.duration_ms));
-    listed.is_none_or(|duration_ms| duration_ms > timeline.duration_ms())
-}
-
-/// A VOD file has none.
-fn newest(lists: &[RecordingList]) -> Option<Catalog> {
-    let rows = lists.iter().filter_map(|list| list.catalog.as_ref());
-    let row = rows.max_by_key(|row| (row.version, row.bound))?;
-    catalog(row).filter(|_| !lists.iter().any(|list| list.is_file))
 }

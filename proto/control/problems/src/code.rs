@@ -174,6 +174,8 @@ codes! {
         NotRecorded "not_recorded" Critical "Remove the cause, and check the recording folder of the origin. Recording continues by itself.",
         /// Segments wait for a disk that hangs or is too slow.
         RecordingStalled "recording_stalled" Critical "Check the disk of the origin, or use a faster one.",
+        /// Listing the segments of a recording has taken a second or longer. Viewers wait that long, and are refused after six seconds.
+        ListingSlow "listing_slow" Warning "Check the disk or the network file system of record.folder, or use a faster one.",
         /// Frames in the middle of a publish were not recorded, after a long outage or a disk failure. A missing
         /// beginning or end, and a pause by `selvage record stop`, do not count as gaps. An origin that restarts
         /// forgets the gaps that it has found.

@@ -131,6 +131,23 @@ impl<K: Ord + Clone, V: Clone> Table<K, V> {
         }
     }
 
+    /// As [`Self::iter_from`], but with only the last row of each chunk that `other` shares. Two copies differ in no omitted row.
+    pub(crate) fn unshared_from<'a>(
+        &'a self,
+        key: &K,
+        other: &'a Self,
+    ) -> impl Iterator<Item = (&'a K, &'a V)> + use<'a, K, V> {
+        let (first, Ok(row) | Err(row)) = self.find(key);
+        let chunks = self.chunks.iter().enumerate().skip(first);
+        let rows = chunks.flat_map(move |(index, rows)| {
+            let twin = other.chunks.get(other.find(&rows[0].0).0);
+            let is_shared = twin.is_some_and(|twin| Arc::ptr_eq(twin, rows));
+            let skipped = if index == first { row } else { 0 };
+            &rows[skipped.max(if is_shared { rows.len() - 1 } else { 0 })..]
+        });
+        rows.map(|(key, value)| (key, value.as_ref()))
+    }
+
     /// All rows in the order of their keys.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         let rows = self.chunks.iter().flat_map(|chunk| chunk.iter());

@@ -1,6 +1,6 @@
 //! The rows of [broadcasts](recording::broadcast): where they are stored, and how publishes, channels and operators change them.
-//!
-//! Broadcasts are stored only after the [migration](crate::migration), because an origin of 0.4.0 would not follow them.
+
+mod conversion;
 
 use access::channel::ChannelName;
 use ledger::tables::{Draft, Tables};
@@ -8,11 +8,12 @@ use model::{Epoch, LogIndex, StreamKey};
 use recording::broadcast::{
     self, Broadcast, Edit, Ending, Label, Observation, Presence, Terms, Visibility,
 };
-use recording::sessions::{Audience, Decisions, Marks, Unlabelled};
-use recording::{Recording, Segment, Started, Witnessed};
+use recording::sessions::{Audience, Decisions, Unlabelled};
+use recording::{Marks, Recording, Segment, Started, Witnessed};
 
+pub use self::conversion::{convert, unconverted};
 use crate::channel::Channel;
-use crate::{chat, record, rendition};
+use crate::{chat, erasure, record, rendition};
 
 /// How long the row of a broadcast stays after its end, also without a recording.
 const KEPT_MS: u64 = 90 * DAY_MS;
@@ -94,42 +95,59 @@ pub fn id_at(tables: &Tables, stream: &StreamKey, epoch: Epoch, wall_ms: u64) ->
     Some(row?.public_id())
 }
 
-/// Everything that decides who gets the stream's segments, and the newest entry that has changed it.
+/// What the [followed tables](crate::follow) say about who gets the stream's segments. The catalog may open more.
 ///
 /// What release 0.4.0 has recorded of a published rendition is as closed as its channel's recording of that time.
 #[must_use]
-pub fn decisions(tables: &Tables, stream: &StreamKey) -> (Decisions, LogIndex) {
-    let name = stream.to_string();
-    let (marks, unlabelled) = (tables.get::<Marks>(&name), tables.get::<Unlabelled>(&name));
-    let (mut version, mut rows) = (marks.version.max(unlabelled.version), Vec::new());
-    for key in tables.keys::<Broadcast>(&prefix(stream)) {
-        let found = tables.get::<Broadcast>(key);
-        version = version.max(found.version);
-        rows.extend(found.row);
+pub fn rows(tables: &Tables, stream: &StreamKey) -> Decisions {
+    let (mut unlabelled, mut broadcasts) = own_rows(tables, stream);
+    if tables.get::<Marks>(&stream.to_string()).version != LogIndex(0) {
+        unlabelled = Unlabelled::all(Visibility::Hidden);
     }
-    let (marks, mut unlabelled) = (
-        marks.row.unwrap_or_default(),
-        unlabelled.row.unwrap_or_default(),
-    );
     if let Some(channel) = rendition::source(tables, stream) {
-        let ((least, closing), changed) = for_renditions(tables, &channel);
-        (unlabelled.recorded, version) = (unlabelled.recorded.max(least), version.max(changed));
-        rows.extend(closing);
+        let (least, closing) = rows(tables, &channel.stream()).for_renditions();
+        unlabelled.recorded = unlabelled.recorded.max(least);
+        broadcasts.extend(closing);
     }
-    let mut decisions = Decisions::new(marks, unlabelled, rows);
-    decisions.witnessed = Witnessed::of(tables, &name);
-    (decisions, version.max(tables.get::<Started>("").version))
+    let mut decisions = Decisions::new(unlabelled, broadcasts);
+    decisions.witnessed = Witnessed::of(tables);
+    decisions
 }
 
-/// See [`Decisions::for_renditions`]; and the newest entry that has changed the result.
-fn for_renditions(
-    tables: &Tables,
-    channel: &ChannelName,
-) -> ((Visibility, Vec<Broadcast>), LogIndex) {
-    let stream = channel.stream();
-    let (source, version) = decisions(tables, &stream);
+fn own_rows(tables: &Tables, stream: &StreamKey) -> (Unlabelled, Vec<Broadcast>) {
+    let unlabelled = tables.get::<Unlabelled>(&stream.to_string()).row;
+    let keys = tables.keys::<Broadcast>(&prefix(stream));
+    let broadcasts = keys.filter_map(|key| tables.get(key).row);
+    (unlabelled.unwrap_or_default(), broadcasts.collect())
+}
+
+/// [`rows`], with the evidence of the catalog. Only origins have that.
+#[must_use]
+pub fn decisions(tables: &Tables, stream: &StreamKey) -> Decisions {
+    with_catalog(rows(tables, stream), tables, stream)
+}
+
+fn with_catalog(rows: Decisions, tables: &Tables, stream: &StreamKey) -> Decisions {
+    let since = Epoch(tables.enabled().unwrap_or_default().0);
     let listed = tables.get::<Recording>(&stream.to_string()).row;
-    (source.for_renditions(&listed.unwrap_or_default()), version)
+    rows.with_catalog(since, &listed.unwrap_or_default())
+}
+
+/// The newest entry that has changed the [`rows`] of a stream.
+#[must_use]
+pub fn version(tables: &Tables, stream: &StreamKey) -> LogIndex {
+    let keys = tables.keys::<Broadcast>(&prefix(stream));
+    let broadcasts = keys.map(|key| tables.get::<Broadcast>(key).version);
+    let source = rendition::source(tables, stream).map(|name| version(tables, &name.stream()));
+    let others = [
+        tables.get::<Unlabelled>(&stream.to_string()).version,
+        tables.get::<Started>("").version,
+    ];
+    broadcasts
+        .chain(source)
+        .chain(others)
+        .max()
+        .unwrap_or_default()
 }
 
 /// Who the viewers of a stream are, at least: the gate admits only invited ones to a private channel.
@@ -197,21 +215,13 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
         }),
         command_ms: record::time_of(draft.peek(), stream),
     };
-    let stored = newest(draft.peek(), stream);
-    if let Some(row) = &stored {
+    let before = newest(draft.peek(), stream);
+    if let Some(row) = &before {
         let _ = draft.get::<Broadcast>(&key(stream, row));
     }
     let tables = draft.peek();
-    let before = stored.clone().or_else(|| {
-        let listed = tables.get::<Recording>(&stream.to_string()).row?;
-        decisions(tables, stream).0.hand_over(&listed, &terms)
-    });
     let version = |row| tables.get::<Broadcast>(&key(stream, row)).version;
-    let mut rows = broadcast::observe(before.as_ref().map(|it| (it, version(it))), seen, &terms);
-    if stored.is_none() {
-        // A session of 0.4.0 that is not continued needs no row.
-        rows.retain(|it| it.has_epoch(seen.epoch));
-    }
+    let mut rows = broadcast::observe(before.as_ref().map(|row| (row, version(row))), seen, &terms);
     for row in rows.iter_mut().filter(|row| row.has_epoch(seen.epoch)) {
         let listed = tables.get::<Recording>(&stream.to_string()).row;
         row.choose_id(before.as_ref(), &listed.unwrap_or_default());
@@ -281,7 +291,7 @@ pub(crate) fn open_private(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u6
         is_private: Some(false),
         ..Edit::default()
     };
-    for row in decisions(draft.peek(), stream).0.broadcasts() {
+    for row in rows(draft.peek(), stream).broadcasts() {
         if row.visibility() == Visibility::Private && !row.is_deleted {
             change(draft, stream, row, |it| it.edit(&edit, it.log, now_ms));
         }
@@ -297,7 +307,7 @@ pub(crate) fn open_private(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u6
 
 /// The channel is deleted, so the recordings of its renditions cannot follow it any more.
 pub(crate) fn detach_renditions(draft: &mut Draft<'_>, name: &ChannelName, row: &Channel) {
-    let ((least, closing), _) = for_renditions(draft.peek(), name);
+    let (least, closing) = rows(draft.peek(), &name.stream()).for_renditions();
     for stream in rendition::streams(name, row) {
         if draft.get::<Recording>(&stream.to_string()).is_some() {
             change_unlabelled(draft, &stream, |it| it.recorded = it.recorded.max(least));
@@ -308,6 +318,7 @@ pub(crate) fn detach_renditions(draft: &mut Draft<'_>, name: &ChannelName, row: 
 
 /// The whole recording is deleted, so a later publish must not continue a broadcast that is off air.
 pub fn note_erased(draft: &mut Draft<'_>, stream: &StreamKey, live: Option<Epoch>, now_ms: u64) {
+    erasure::note(draft, stream);
     let row = newest(draft.peek(), stream);
     if let Some(row) = row.filter(|it| live.is_none() || it.presence == Presence::Left) {
         change(draft, stream, &row, |it| it.close(Ending::Edited, now_ms));
@@ -320,6 +331,9 @@ pub fn note_erased(draft: &mut Draft<'_>, stream: &StreamKey, live: Option<Epoch
 
 /// An import is as closed as the stream's channel is now. Unless `has_replaced`, an earlier import may still be played.
 pub fn note_import(draft: &mut Draft<'_>, stream: &StreamKey, has_replaced: bool) {
+    if has_replaced {
+        erasure::note(draft, stream);
+    }
     let now = visibility(audience(draft.peek(), stream) == Audience::Invited);
     change_unlabelled(draft, stream, |it| {
         it.has_import = true;

@@ -11,22 +11,31 @@ use access::issued::{Hash, IssuedKey, LinkTo};
 use bytes::Bytes;
 use ledger::tables::{Difference, Draft, Path, Schema, Stored, Tables, Transaction};
 use model::LogIndex;
+use recording::Started;
+use recording::broadcast::Broadcast;
+use recording::sessions::{Tickets, Unlabelled};
 
 use crate::Refusal;
 use crate::ban::Ban;
 use crate::channel::Channel;
 use crate::deployment::Deployment;
+use crate::erasure::Erasure;
 use crate::key::{Key, Named};
 use crate::link::Link;
 
 /// The tables that every edge has a copy of.
-pub const FOLLOWED: [&str; 7] = [
+pub const FOLLOWED: [&str; 12] = [
     Channel::TABLE,
     crate::chat::Current::TABLE,
     Link::TABLE,
     Key::TABLE,
     Ban::TABLE,
     Deployment::TABLE,
+    Broadcast::TABLE,
+    Unlabelled::TABLE,
+    Started::TABLE,
+    Tickets::TABLE,
+    Erasure::TABLE,
     Position::TABLE,
 ];
 
@@ -53,6 +62,14 @@ impl Schema for Position {
 pub fn position(tables: &Tables) -> Option<LogIndex> {
     let read = tables.get::<Position>("");
     read.row.map(|Position| read.version)
+}
+
+/// Whether a copy with this position has all rows. An origin that follows fewer tables writes rows without a new position.
+#[must_use]
+pub fn is_at(tables: &Tables, copied: LogIndex) -> bool {
+    let nothing = Tables::default();
+    let mut rows = differences(&nothing, tables).filter_map(|row| row.after);
+    position(tables) == Some(copied) && rows.all(|row| row.version <= copied)
 }
 
 /// The transaction of a draft.

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | [`channel`] | a channel, with its stream key, its recording command and its rules for jobs; [`request`] changes it |
 //! | [`broadcast`] | the broadcasts of channels and recorded streams |
+//! | [`erasure`] | the deletions of whole recordings |
 //! | [`stage`] | a channel's rehearsal, and "starting soon" |
 //! | [`chat`] | the broadcast that has a channel's open chat |
 //! | [`link`] | the share links and previews of channels |
@@ -20,7 +21,7 @@
 //! A function that changes settings reads and writes a [`Draft`], and takes the time and all random values as arguments. The
 //! driver commits the draft with [`finish`], and calls the function again after a conflict.
 //!
-//! [`follow`] keeps the edges' copies, and [`migration`] converts the settings of releases up to 0.4.0.
+//! [`follow`] keeps the edges' copies, a [`lease`] bounds how long an edge trusts its copy, and [`migration`] converts the settings of releases up to 0.4.0.
 
 #![forbid(unsafe_code)]
 
@@ -31,9 +32,11 @@ pub mod chat;
 mod command;
 pub mod deployment;
 pub mod durable;
+pub mod erasure;
 pub mod follow;
 mod issued;
 pub mod key;
+pub mod lease;
 pub mod link;
 pub mod migration;
 pub mod poster;

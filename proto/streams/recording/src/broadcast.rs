@@ -21,8 +21,8 @@ pub use self::course::{Clock, Observation, Terms, heartbeat_ms, label, observe};
 pub(crate) use self::id::long_id;
 pub use self::trim::{Bound, Part, Trim};
 pub use crate::label::{Label, Visibility};
-use crate::marks::Title;
 use crate::segment_name::Segment;
+use crate::title::Title;
 
 /// Epochs that a row lists: the first and the newest ones. All epochs between them belong to the broadcast, too.
 const EPOCHS_MAX: usize = 256;

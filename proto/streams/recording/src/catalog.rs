@@ -30,10 +30,10 @@ mod changes;
 mod codec;
 mod ids;
 mod imports;
-mod marks;
 mod numbers;
 pub mod presence;
 mod proof;
+mod publishes;
 mod start;
 
 use std::cmp::{Ordering, Reverse};
@@ -53,7 +53,7 @@ use crate::limits::SESSIONS_MAX;
 use crate::segment_name::Segment;
 
 /// An import has its wall time as its epoch. No log grants such an epoch.
-const IMPORTS: Epoch = Epoch(1_000_000_000_000);
+pub(crate) const IMPORTS: Epoch = Epoch(1_000_000_000_000);
 
 /// Two origins may date a segment differently by this much, if it does not begin with a cut.
 const SAME_MS: u64 = 1_000;

@@ -4,9 +4,7 @@
 //! |---|---|
 //! | of a [`Broadcast`] | that of the row; or that of the label, if the label is stricter and not older |
 //! | with a label, but without a row | public if the label says so, and hidden otherwise |
-//! | without label and row | by the [`Marks`] of release 0.4.0, and by [`Unlabelled`]; hidden unless the log has [`Witnessed`] it |
-
-mod compat;
+//! | without label and row | as [`Unlabelled`] says; hidden unless the log has [`Witnessed`] it |
 
 use bytes::Bytes;
 use ledger::tables::Schema;
@@ -14,15 +12,15 @@ use model::Epoch;
 use model::leb128::{put, take};
 
 use crate::broadcast::{Broadcast, Label, Part, Visibility};
-use crate::marks::{Marks, Span};
+use crate::catalog::{IMPORTS, Recording};
+use crate::packed::take_bytes;
+use crate::publish::Span;
 use crate::segment_name::Segment;
 use crate::witness::Witnessed;
 
 /// What operators have decided about the recording of one stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decisions {
-    /// Apply to segments without a label.
-    pub marks: Marks,
     pub(crate) unlabelled: Unlabelled,
     /// Applies to segments without a label.
     pub witnessed: Witnessed,
@@ -68,17 +66,23 @@ impl Audience {
 impl Decisions {
     /// Joins the rows of a stream.
     #[must_use]
-    pub fn new(marks: Marks, unlabelled: Unlabelled, mut broadcasts: Vec<Broadcast>) -> Self {
+    pub fn new(unlabelled: Unlabelled, mut broadcasts: Vec<Broadcast>) -> Self {
         broadcasts.sort_by_key(|it| it.tag);
         let adopting = (0..broadcasts.len()).filter(|it| broadcasts[*it].unlabelled.is_some());
         Self {
-            marks,
             unlabelled,
             witnessed: Witnessed::default(),
             adopting: adopting.collect(),
             has_deleted: broadcasts.iter().any(|it| it.is_deleted),
             broadcasts,
         }
+    }
+
+    /// Adds the evidence of the catalog, which may open segments without a label. The catalog began at the epoch `since`.
+    #[must_use]
+    pub fn with_catalog(mut self, since: Epoch, row: &Recording) -> Self {
+        self.witnessed = self.witnessed.with_catalog(since, row);
+        self
     }
 
     /// The stream's broadcasts in no particular order, including deleted ones.
@@ -91,7 +95,7 @@ impl Decisions {
     #[must_use]
     pub fn part_for(&self, segment: &Segment, audience: Audience) -> Option<Part> {
         let owner = self.owner(segment);
-        let is_deleted = owner.is_some_and(|it| it.is_deleted) || self.is_marked_deleted(segment);
+        let is_deleted = owner.is_some_and(|it| it.is_deleted);
         if is_deleted || !audience.may_get(self.visibility(segment, owner)) {
             return None;
         }
@@ -109,28 +113,44 @@ impl Decisions {
     fn needs_no_row(&self, segment: &Segment) -> bool {
         match segment.label() {
             Some(label) => label.visibility == Visibility::Public,
-            None => {
-                self.witnessed.has(segment) || segment.is_imported() && self.unlabelled.has_import
-            }
+            None => self.vouches_for(&Span::of(segment)),
         }
     }
 
+    fn vouches_for(&self, span: &Span) -> bool {
+        self.witnessed.has(span) || span.epoch >= IMPORTS && self.unlabelled.has_import
+    }
+
+    /// The visibility of segments that have neither a label nor a broadcast.
+    pub(crate) fn without_row(&self, span: &Span) -> Visibility {
+        if self.vouches_for(span) {
+            self.unlabelled.of(span.epoch)
+        } else {
+            Visibility::Hidden
+        }
+    }
+
+    /// Whether a stored broadcast has this publish.
+    pub(crate) fn has_row_for(&self, span: &Span) -> bool {
+        let mut rows = self.broadcasts.iter();
+        rows.any(|row| {
+            let has_time = match &row.unlabelled {
+                Some(walls) => walls.contains(&span.from_ms) || walls.contains(&span.until_ms),
+                None => row.was_on_air(span.from_ms),
+            };
+            row.has_epoch(span.epoch) && has_time
+        })
+    }
+
     pub(crate) fn is_deleted(&self, segment: &Segment) -> bool {
-        self.is_marked_deleted(segment)
-            || self.has_deleted && self.owner(segment).is_some_and(|it| it.is_deleted)
+        self.has_deleted && self.owner(segment).is_some_and(|it| it.is_deleted)
     }
 
     /// Whether all of a publish is deleted that began at this wall time.
     pub(crate) fn has_deleted(&self, epoch: Epoch, wall_ms: u64) -> bool {
         let rows = self.broadcasts.iter();
         let rows = rows.filter(|it| it.has_epoch(epoch) && it.was_on_air(wall_ms));
-        let (from_ms, until_ms) = (wall_ms, wall_ms);
         rows.map(|it| it.is_deleted).min() == Some(true)
-            || self.marks.has_deleted(&Span {
-                epoch,
-                from_ms,
-                until_ms,
-            })
     }
 
     /// The broadcast of a segment. If several fit, the segment is kept, and as closed as the strictest of them.
@@ -161,16 +181,11 @@ impl Decisions {
             (Some(row), _) => row.visibility(),
             (None, _) if !self.needs_no_row(segment) => Visibility::Hidden,
             (None, Some(_)) => Visibility::Public,
-            (None, None) if self.marks.is_hidden(&Span::of(segment)) => Visibility::Hidden,
-            (None, None) => self.unlabelled.of(segment),
+            (None, None) => self.unlabelled.of(segment.epoch),
         }
     }
 
-    fn is_marked_deleted(&self, segment: &Segment) -> bool {
-        segment.label().is_none() && self.marks.is_deleted(segment)
-    }
-
-    /// For a link between nodes: each row with its length.
+    /// Some numbers, and then each row with its length. The first row is unused.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut out = Vec::new();
@@ -190,7 +205,7 @@ impl Decisions {
             put(&mut out, number);
         }
         let broadcasts = self.broadcasts.iter().map(Schema::encode);
-        let first = [self.marks.encode(), self.unlabelled.encode()];
+        let first = [Bytes::from_static(&[0; 4]), self.unlabelled.encode()];
         for row in first.into_iter().chain(broadcasts) {
             put(&mut out, row.len() as u64);
             out.extend_from_slice(&row);
@@ -201,9 +216,6 @@ impl Decisions {
     /// Reads [`Self::encode`].
     #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<Self> {
-        fn row<R: Schema>(bytes: &mut &[u8]) -> Option<R> {
-            R::decode(crate::packed::take_bytes(bytes)?)
-        }
         let witnessed = Witnessed {
             start_ms: take(&mut bytes)?,
             last: Epoch(take(&mut bytes)?),
@@ -211,21 +223,16 @@ impl Decisions {
             since: Epoch(take(&mut bytes)?),
             doubts_imports: take(&mut bytes)? != 0,
         };
-        let (marks, unlabelled) = (row(&mut bytes)?, row(&mut bytes)?);
+        take_bytes(&mut bytes)?;
+        let unlabelled = Unlabelled::decode(take_bytes(&mut bytes)?)?;
         let mut broadcasts = Vec::new();
         while !bytes.is_empty() {
-            broadcasts.push(row(&mut bytes)?);
+            broadcasts.push(Broadcast::decode(take_bytes(&mut bytes)?)?);
         }
         Some(Self {
             witnessed,
-            ..Self::new(marks, unlabelled, broadcasts)
+            ..Self::new(unlabelled, broadcasts)
         })
-    }
-}
-
-impl From<Marks> for Decisions {
-    fn from(marks: Marks) -> Self {
-        Self::new(marks, Unlabelled::default(), Vec::new())
     }
 }
 
@@ -240,10 +247,11 @@ impl Unlabelled {
         }
     }
 
-    pub(crate) fn of(self, segment: &Segment) -> Visibility {
-        match segment.is_imported() {
-            true => self.imported,
-            false => self.recorded,
+    pub(crate) fn of(self, epoch: Epoch) -> Visibility {
+        if epoch >= IMPORTS {
+            self.imported
+        } else {
+            self.recorded
         }
     }
 }

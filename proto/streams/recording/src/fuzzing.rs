@@ -201,18 +201,13 @@ fn read_as_list_and_row(input: &[u8]) {
 pub fn read_as_marks_and_title(input: &[u8]) {
     use ledger::tables::Schema as _;
 
-    use crate::sessions::{
-        Decisions, Marks, Tickets, Unlabelled, content_disposition, file_name, parse_time,
-    };
-    if let Some(marks) = Marks::decode(input) {
-        assert_eq!(Marks::decode(&marks.encode()), Some(marks));
-    }
-    if let Some(row) = crate::broadcast::Broadcast::decode(input) {
-        let decisions = Decisions::new(Marks::default(), Unlabelled::default(), vec![row]);
-        assert_eq!(Decisions::decode(&decisions.encode()), Some(decisions));
-    }
-    if let Some(decisions) = Decisions::decode(input) {
-        assert_eq!(Decisions::decode(&decisions.encode()), Some(decisions));
+    use crate::broadcast::Broadcast;
+    use crate::sessions::{Decisions, Tickets, content_disposition, file_name, parse_time};
+    let marks = crate::Marks::decode(input).unwrap_or_default();
+    let nothing = (&Default::default(), &Default::default());
+    let converted = marks.convert(&Decisions::default(), nothing, 300_000);
+    for row in converted.into_iter().chain(Broadcast::decode(input)) {
+        assert_eq!(Broadcast::decode(&row.encode()), Some(row));
     }
     if let Some(tickets) = Tickets::decode(input) {
         assert_eq!(Tickets::decode(&tickets.encode()), Some(tickets));

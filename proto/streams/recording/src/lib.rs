@@ -18,6 +18,7 @@
 //! | module | decides |
 //! |---|---|
 //! | [`broadcast`], [`sessions`] | where a broadcast begins and ends, and who may get its segments |
+//! | [`listing`] | what a recording has, by the answers of several origins |
 //! | [`seal`] | whether a file is whole, and which Raft log it belongs to |
 //! | [`manifest`] | which files of a folder are claimed, verified, damaged or gone |
 //! | [`index`], [`Outline`] | what a long recording has, without listing all of its segments |
@@ -44,6 +45,7 @@ mod import;
 pub mod index;
 mod label;
 pub mod limits;
+pub mod listing;
 pub mod manifest;
 mod marks;
 mod metadata;
@@ -52,6 +54,7 @@ mod outline;
 pub mod packed;
 mod player;
 mod playlist;
+mod publish;
 pub mod repair;
 pub mod retention;
 pub mod seal;
@@ -60,6 +63,7 @@ pub mod sessions;
 mod span;
 pub mod spelling;
 mod timeline;
+mod title;
 pub mod vod;
 mod witness;
 mod writer;
@@ -75,6 +79,7 @@ pub use ends::Ends;
 pub use export::{Body, EntityTag, Export, Exporter, File, Format, Plan, Reel, Sent, Version};
 pub use gaps::Gaps;
 pub use import::{ImportQueue, Imported, Importer};
+pub use marks::Marks;
 pub use metadata::with_duration as metadata_with_duration;
 pub use names::{Named, name, read_name};
 pub use outline::{Day, Folds, Outline};

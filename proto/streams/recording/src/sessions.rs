@@ -1,11 +1,11 @@
 //! Sessions: the recordings of single broadcasts.
 //!
-//! A [`Grouping`] divides a [`Timeline`] by the labels of its segments. Segments of release 0.4.0 have none: there, a session is one
-//! publish, or several with short pauses between them. Such a session gets a [row](Session::to_row) when an operator first changes it.
+//! A [`Grouping`] divides a [`Timeline`] by the labels of its segments. Segments without a label and without a row form a session of
+//! one publish, or of several with short pauses between them. Such a session gets a [row](Session::to_row) when an operator first
+//! changes it.
 
 mod adoption;
 mod clip;
-mod compat;
 mod file_name;
 mod ids;
 mod renditions;
@@ -16,7 +16,6 @@ mod trimming;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use model::Epoch;
 
@@ -25,18 +24,15 @@ pub use self::file_name::{content_disposition, file_name};
 pub use self::tickets::Tickets;
 use crate::broadcast::{Broadcast, Part, Visibility};
 pub use crate::decisions::{Audience, Decisions, Unlabelled};
-use crate::marks::Publish;
-pub use crate::marks::{Change, Full, Inventory, Marks, Stop, TITLE_CHARS_MAX, Title};
+use crate::publish::Publish;
 use crate::segment_name::Segment;
 use crate::timeline::{Entry, Timeline};
-
-/// How long an edge uses what the origins have said about a recording. A change is acknowledged only after this time.
-pub const CACHED_FOR: Duration = Duration::from_secs(1);
+pub use crate::title::{TITLE_CHARS_MAX, Title};
 
 /// Divides recordings into sessions.
 #[derive(Clone, Debug, Default)]
 pub struct Grouping {
-    /// The broadcasts and marks of the recording.
+    /// The broadcasts of the recording.
     pub decisions: Arc<Decisions>,
     /// The longest pause between two publishes of one session without labels. With 0, each such publish is a session.
     pub gap_ms: u64,
@@ -61,10 +57,6 @@ pub struct Session<'a> {
 /// How a user names a broadcast: by an ID, or `None` for the latest one.
 pub type Which = Option<Epoch>;
 
-fn publish_of(entries: &[Entry]) -> Publish {
-    Publish::of(&entries[0].segment, &entries[entries.len() - 1].segment)
-}
-
 impl Grouping {
     /// The sessions of a recording, the oldest first.
     #[must_use]
@@ -78,9 +70,12 @@ impl Grouping {
         let (mut indexes, mut last) = (BTreeMap::new(), 0);
         let mut unlabelled: Option<Publish> = None;
         for entries in timeline.publishes().flat_map(|it| it.chunk_by(is_same)) {
-            let (publish, group) = (publish_of(entries), self.group(&entries[0].segment));
+            let (publish, group) = (
+                Publish::of_entries(entries),
+                self.group(&entries[0].segment),
+            );
             let broadcast = decisions.owner(&entries[0].segment);
-            let joins = |it: Publish| decisions.marks.joins(&it, &publish, self.gap_ms);
+            let joins = |earlier: Publish| earlier.is_continued_by(&publish, self.gap_ms);
             last = match group {
                 Some(group) => *indexes.entry(group).or_insert(sessions.len()),
                 None if unlabelled.is_some_and(joins) => last,
@@ -103,9 +98,6 @@ impl Grouping {
                 session.visibility = session.visibility.max(visibility);
             }
             unlabelled = group.is_none().then_some(publish);
-            if unlabelled.is_some() {
-                session.title = decisions.marks.title(&publish.span).or(session.title);
-            }
         }
         if let Some(last) = sessions.get_mut(last) {
             last.is_last = true;
@@ -137,16 +129,15 @@ impl Grouping {
         timeline: &Arc<Timeline>,
         audience: Audience,
     ) -> (Arc<Timeline>, bool) {
-        let part = |it: &Entry| self.decisions.part_for(&it.segment, audience);
-        let mut all = timeline.entries().iter();
-        if !self.decisions.marks.hides_any() && all.all(|it| part(it) == Some(Part::default())) {
+        let part = |entry: &Entry| self.decisions.part_for(&entry.segment, audience);
+        let entries = || timeline.entries().iter();
+        if entries().all(|entry| part(entry) == Some(Part::default())) {
             return (timeline.clone(), true);
         }
-        // A mark of 0.4.0 also hides the publishes that have joined its session.
-        let mut sessions = self.sessions(timeline);
-        sessions.retain(|it| !it.is_unlabelled() || audience.may_get(it.visibility));
+        let sessions = self.sessions(timeline);
         let entries = sessions.iter().flat_map(Session::entries);
-        let mut shown = Timeline::of_some(entries.filter_map(|it| part(it)?.of_entry(*it)));
+        let mut shown =
+            Timeline::of_some(entries.filter_map(|entry| part(entry)?.of_entry(*entry)));
         // The first media sequence number must not move while a hidden session grows.
         shown.head = timeline.head;
         let last = |it: &Timeline| it.entries().last().map(|last| last.segment);
@@ -176,9 +167,5 @@ impl Session<'_> {
 
     fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.publishes.iter().copied().flatten()
-    }
-
-    fn is_unlabelled(&self) -> bool {
-        self.broadcast.is_none() && self.publishes[0][0].segment.label().is_none()
     }
 }

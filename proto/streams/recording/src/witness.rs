@@ -7,7 +7,8 @@ use std::ops::Range;
 
 use model::Epoch;
 
-use crate::segment_name::Segment;
+use crate::catalog::IMPORTS;
+use crate::publish::Span;
 
 /// Wall times before release 0.4.0, the first that had private channels and hidden sessions. Earlier ones are those of a clock that was not set.
 const BEFORE_PRIVACY_MS: Range<u64> = 1_000_000_000_000..1_798_946_627_000;
@@ -27,15 +28,17 @@ pub struct Witnessed {
 }
 
 impl Witnessed {
-    pub(crate) fn has(&self, segment: &Segment) -> bool {
-        let is_dated_before = segment.wall_ms < self.until_ms;
-        let is_from_before = match segment.is_imported() {
-            true => is_dated_before || !self.doubts_imports,
-            false => is_dated_before && segment.epoch <= self.last || segment.epoch <= self.since,
+    pub(crate) fn has(&self, span: &Span) -> bool {
+        let has = |wall_ms: u64| {
+            let is_dated_before = wall_ms < self.until_ms;
+            let is_from_before = if span.epoch >= IMPORTS {
+                is_dated_before || !self.doubts_imports
+            } else {
+                is_dated_before && span.epoch <= self.last || span.epoch <= self.since
+            };
+            is_from_before || wall_ms >= self.start_ms || BEFORE_PRIVACY_MS.contains(&wall_ms)
         };
-        is_from_before
-            || segment.wall_ms >= self.start_ms
-            || BEFORE_PRIVACY_MS.contains(&segment.wall_ms)
+        has(span.from_ms) && has(span.until_ms)
     }
 }
 

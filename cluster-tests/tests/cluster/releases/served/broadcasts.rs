@@ -43,7 +43,7 @@ pub(super) fn write(server: &Server, written: &Path) {
     let [link, moderator] = ["{}", r#"{"moderator":true}"#]
         .map(|body| api.must(&format!("POST /channels/choir/links {body}"))["key"].take());
     let named = broadcast(server, key, 21, || {
-        chat(server, moderator.as_str().unwrap())
+        chat(server, moderator.as_str().unwrap());
     });
     server.admin(&format!("broadcast name choir {named} Easter"));
     for (session, change) in [

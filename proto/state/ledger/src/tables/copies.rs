@@ -58,11 +58,13 @@ impl Tables {
         earlier: &'a Self,
         table: &str,
     ) -> impl Iterator<Item = Difference<'a>> + use<'a> {
-        let rows = |tables: &'a Self| {
-            let rows = tables.range(Path::new(format!("{table}/")));
+        let rows = |tables: &'a Self, other: &'a Self| {
+            let prefix = Path::new(format!("{table}/"));
+            let rows = tables.rows.unshared_from(&prefix, &other.rows);
+            let rows = rows.take_while(move |(path, _)| path.text.starts_with(&prefix.text));
             rows.peekable()
         };
-        let (mut old, mut new) = (rows(earlier), rows(self));
+        let (mut old, mut new) = (rows(earlier, self), rows(self, earlier));
         std::iter::from_fn(move || {
             loop {
                 let order = match (old.peek(), new.peek()) {

@@ -4,7 +4,7 @@ use ledger::tables::Schema as _;
 use model::{LogIndex, MediaTime, RecordMode};
 
 use super::*;
-use crate::sessions::{Audience, Decisions, Marks, Unlabelled};
+use crate::sessions::{Audience, Decisions, Unlabelled};
 
 const NOW: u64 = 1_798_350_920_000;
 
@@ -50,7 +50,7 @@ fn segment(epoch: u64, label: Label) -> Segment {
 
 fn gets(row: &Broadcast, segment: &Segment, audience: Audience) -> bool {
     let row = Broadcast::decode(&row.encode()).unwrap();
-    let decisions = Decisions::new(Marks::default(), Unlabelled::default(), vec![row]);
+    let decisions = Decisions::new(Unlabelled::default(), vec![row]);
     decisions.part_for(segment, audience).is_some()
 }
 

@@ -76,17 +76,19 @@ impl Schema for Started {
 }
 
 impl Witnessed {
-    /// What these tables say about the stream with this name.
+    /// What the row [`Started`] says.
     #[must_use]
-    pub fn of(tables: &Tables, name: &str) -> Self {
-        let (stored, row) = (
-            tables.get::<Started>("").row,
-            tables.get::<Recording>(name).row,
-        );
+    pub fn of(tables: &Tables) -> Self {
+        let stored = tables.get::<Started>("").row;
+        stored.map(|row| row.witnessed).unwrap_or_default()
+    }
+
+    /// Adds what a catalog that began at the epoch `since` knows about one recording.
+    pub(crate) fn with_catalog(self, since: Epoch, row: &Recording) -> Self {
         Self {
-            since: Epoch(tables.enabled().unwrap_or_default().0),
-            doubts_imports: row.is_some_and(|it| it.floor.keeps < IMPORTS),
-            ..stored.map(|it| it.witnessed).unwrap_or_default()
+            since,
+            doubts_imports: !row.is_blank() && row.floor.keeps < IMPORTS,
+            ..self
         }
     }
 }

@@ -3,6 +3,7 @@ use model::{MediaTime, RecordMode};
 use proptest::prelude::*;
 
 use super::*;
+use crate::broadcast::Edit;
 use crate::{Catalog, LogStart};
 
 const NOW: u64 = 1_798_350_920_000;
@@ -21,11 +22,6 @@ fn publish(epoch: u64, began: u64) -> [Segment; 2] {
         bytes: 1_000,
         mode: RecordMode::Append,
     })
-}
-
-fn withholds(marks: &Marks, segment: &Segment) -> bool {
-    let decisions = Decisions::from(marks.clone());
-    decisions.part_for(segment, Audience::Invited).is_none()
 }
 
 /// The stores and the log of one stream.
@@ -57,9 +53,6 @@ impl World {
             self.catalog.note_stored(&segment);
             self.segments.push(segment);
         }
-        Arc::make_mut(&mut self.catalog.decisions)
-            .marks
-            .follow(&self.catalog.recording, GAP_MS);
     }
 
     fn view(&self) -> (Grouping, Arc<Timeline>) {
@@ -80,60 +73,59 @@ impl World {
         sessions.iter().map(ids).collect()
     }
 
-    fn label(&mut self, id: u64, title: Option<&str>, is_hidden: Option<bool>) {
+    /// Stores the row of a session after a change.
+    fn change(&mut self, id: u64, change: impl FnOnce(&mut Broadcast)) {
         let (grouping, timeline) = self.view();
         let session = grouping.find(&timeline, Some(Epoch(id))).unwrap();
-        let title = title.map(|it| it.parse().unwrap());
-        let change = session.relabel(&timeline, title.as_ref(), is_hidden, false);
-        let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
-        marks.apply(&change, None).unwrap();
+        let mut row = session.to_row(&grouping.decisions, &timeline, &self.catalog.recording);
+        let mut rows = grouping.decisions.broadcasts().to_vec();
+        rows.retain(|stored| *stored != row);
+        change(&mut row);
+        rows.push(row);
+        self.catalog.decisions = Decisions::new(Unlabelled::default(), rows).into();
+    }
+
+    fn label(&mut self, id: u64, title: Option<&str>, is_hidden: Option<bool>) {
+        let edit = Edit {
+            title: title.map(|text| text.parse().unwrap()),
+            is_hidden,
+            ..Edit::default()
+        };
+        self.change(id, |row| row.edit(&edit, 1, NOW));
     }
 
     fn delete(&mut self, id: u64) {
-        let ((grouping, timeline), id) = (self.view(), Epoch(id));
-        let session = grouping.find(&timeline, Some(id)).unwrap();
-        let change = session.delete(&timeline, &self.catalog.recording, true);
-        let marks = &mut Arc::make_mut(&mut self.catalog.decisions).marks;
-        marks.apply(&change, None).unwrap();
+        self.change(id, |row| row.delete(NOW));
         self.catalog.note_deleted(self.segments.clone(), true);
     }
 }
 
 #[test]
-fn a_short_pause_continues_a_session_unless_an_operator_has_ended_it() {
-    let mut world = World::of([(5, 0), (6, 312), (7, 625), (8, 640)]);
+fn a_short_pause_continues_a_session_without_labels() {
+    let world = World::of([(5, 0), (6, 312), (7, 625), (8, 640)]);
     assert_eq!(world.shown(), [[5, 6], [7, 8]]);
     let (grouping, timeline) = world.view();
     let joined = grouping.find(&timeline, Some(Epoch(6))).unwrap();
     assert_eq!(joined.id(), Epoch(5));
     assert_eq!(joined.timeline().duration_ms(), 24_000);
     assert_eq!(Grouping::default().sessions(&timeline).len(), 4);
-
-    let stop = Stop {
-        epoch: Epoch(7),
-        command_ms: 3,
-    };
-    Arc::make_mut(&mut world.catalog.decisions)
-        .marks
-        .end(stop)
-        .unwrap();
-    assert_eq!(world.shown(), [&[5, 6][..], &[7], &[8]]);
-    assert_eq!(world.catalog.decisions.marks.stop(), Some(stop));
 }
 
 #[test]
-fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
-    let mut world = World::of([(4, 0), (5, 1_000)]);
+fn a_hidden_session_stays_hidden_and_named_after_retention() {
+    let mut world = World::of([(4, 0), (5, 1_000), (6, 1_020), (7, 1_040)]);
     world.label(5, Some("Easter"), None);
     world.label(5, None, Some(true));
-    world.record(6, 1_020);
-    world.record(7, 1_040);
     world.record(8, 2_000);
     assert_eq!(world.shown(), [[4], [8]]);
     for segment in &world.segments {
         let is_hidden = (5..=7).contains(&segment.epoch.0);
         assert_eq!(
-            withholds(&world.catalog.decisions.marks, segment),
+            world
+                .catalog
+                .decisions
+                .part_for(segment, Audience::Invited)
+                .is_none(),
             is_hidden,
             "{segment}"
         );
@@ -142,26 +134,10 @@ fn a_hidden_session_stays_hidden_and_named_after_reconnects_and_retention() {
     world.segments.retain(|it| it.epoch >= Epoch(7));
     assert_eq!(world.shown(), [[8]]);
     world.label(7, None, Some(false));
-    assert_eq!(world.shown(), [[7], [8]]);
+    assert_eq!(world.shown(), [&[5, 7][..], &[8]]);
     let (grouping, timeline) = world.view();
     let titles = grouping.sessions(&timeline).into_iter().map(|it| it.title);
     assert_eq!(titles.collect::<Vec<_>>(), [Some("Easter"), None]);
-}
-
-#[test]
-fn hiding_reaches_a_publish_that_only_a_silent_origin_has() {
-    let mut world = World::of([(5, 0), (6, 20)]);
-    world.label(5, Some("Easter"), None);
-    let unseen = world.segments.split_off(2);
-    world.label(5, None, Some(true));
-    Arc::make_mut(&mut world.catalog.decisions)
-        .marks
-        .follow(&world.catalog.recording, GAP_MS);
-    assert!(
-        unseen
-            .iter()
-            .all(|it| withholds(&world.catalog.decisions.marks, it))
-    );
 }
 
 #[test]
@@ -198,7 +174,7 @@ fn a_deletion_covers_the_end_that_only_a_silent_origin_has() {
 }
 
 #[test]
-fn sessions_of_two_logs_with_one_epoch_are_marked_apart() {
+fn sessions_of_two_logs_with_one_epoch_are_changed_apart() {
     let mut world = World::of([]);
     // The second begins before the first would have ended: it was published faster than it plays.
     world.catalog = Catalog::default();
@@ -211,38 +187,6 @@ fn sessions_of_two_logs_with_one_epoch_are_marked_apart() {
     world.delete(older);
     assert_eq!(world.catalog.garbage(world.segments.clone()), publish(5, 0));
     assert!(world.shown().is_empty());
-}
-
-#[test]
-fn a_full_row_refuses_titles_before_hiding_and_makes_room_when_segments_are_gone() {
-    let segments = (0..5_000).flat_map(|it| publish(100_000_000 + it, it * 1_000));
-    let segments: Vec<Segment> = segments.collect();
-    let grouping = Grouping::default();
-    let title: Title = "x".repeat(30).parse().unwrap();
-    let change = |index: usize, title, is_hidden| {
-        let timeline = Timeline::new(segments[2 * index..][..2].iter().copied());
-        grouping.sessions(&timeline)[0].relabel(&timeline, title, is_hidden, false)
-    };
-    let mut marks = Marks::default();
-    let titled = (0..).find(|it| marks.apply(&change(*it, Some(&title), None), None).is_err());
-    let titled = titled.unwrap();
-    assert!(titled >= 900, "{titled}");
-    let hide = |index| change(index, None, Some(true));
-    let full = (titled..).find(|it| marks.apply(&hide(*it), None).is_err());
-    let full = full.unwrap();
-    assert!(full > titled + 600, "{full}");
-    assert!(!withholds(&marks, &segments[2 * full]));
-
-    let (epoch, command_ms) = (segments[9_999].epoch, NOW);
-    marks.end(Stop { epoch, command_ms }).unwrap();
-    let stored = |from: usize| Inventory {
-        segments: &segments[2 * from..],
-        newest: epoch,
-    };
-    assert_eq!(marks.apply(&hide(full), Some(stored(0))), Err(Full));
-    marks.apply(&hide(full), Some(stored(10))).unwrap();
-    assert!((titled..=full).all(|it| withholds(&marks, &segments[2 * it])));
-    assert_eq!(Marks::decode(&marks.encode()), Some(marks));
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl Tickets {
 impl Schema for Tickets {
     const TABLE: &'static str = "recording-tickets";
 
-    /// The issuers come last, where release 0.4.0 ignores them.
+    /// The issuers come last, because the rows of release 0.4.0 have none.
     fn encode(&self) -> Bytes {
         let mut out = Vec::new();
         out.put_u64(self.0.len() as u64);

@@ -4,7 +4,6 @@ use super::*;
 use crate::broadcast::Broadcast;
 use crate::catalog::LogStart;
 use crate::decisions::{Decisions, Unlabelled};
-use crate::marks::Marks;
 
 const START_MS: u64 = 1_766_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
@@ -93,8 +92,7 @@ fn a_deleted_broadcast_is_no_loss() {
             is_deleted: true,
             ..Broadcast::default()
         };
-        expected.catalog.decisions =
-            Decisions::new(Marks::default(), Unlabelled::default(), vec![deleted]).into();
+        expected.catalog.decisions = Decisions::new(Unlabelled::default(), vec![deleted]).into();
         let rest = [&all[..nth * 100], &all[(nth + 1) * 100..]].concat();
         assert_eq!(find(&mut expected, &rest), 0);
         assert!(!expected.has(&gone[5], false));

@@ -4,7 +4,7 @@ use ledger::tables::Schema as _;
 use model::{Epoch, LogIndex, MediaTime, RecordMode};
 
 use crate::broadcast::{Broadcast, Edit, Observation, Presence, Terms, Visibility, observe};
-use crate::sessions::{Audience, Decisions, Grouping, Marks, Unlabelled};
+use crate::sessions::{Audience, Decisions, Grouping, Unlabelled};
 use crate::{Catalog, LogStart, Recording, Segment, Timeline};
 
 const NOW: u64 = 1_798_350_920_000;
@@ -69,7 +69,7 @@ impl Viewed {
         let stored = rows
             .iter()
             .map(|row| Broadcast::decode(&row.encode()).unwrap());
-        let decisions = Decisions::new(Marks::default(), Unlabelled::default(), stored.collect());
+        let decisions = Decisions::new(Unlabelled::default(), stored.collect());
         let grouping = Grouping {
             decisions: decisions.into(),
             gap_ms: 0,

@@ -1,8 +1,8 @@
-//! What the row of a recording has to do with the [marks](Marks) of its sessions.
+//! The publishes in the row of a recording, and the deletion of some of them.
 
-use super::{Catalog, Rank, Recording, Session};
+use super::{Catalog, Recording, Session};
 use crate::limits::SESSIONS_MAX;
-use crate::marks::{Marks, Publish, Span};
+use crate::publish::{Publish, Span};
 use crate::segment_name::Segment;
 
 impl Session {
@@ -23,21 +23,6 @@ impl Recording {
     pub(crate) fn publishes(&self) -> impl Iterator<Item = Publish> {
         let folded = usize::from(self.sessions.len() >= SESSIONS_MAX);
         self.sessions.iter().skip(folded).map(Session::publish)
-    }
-
-    /// The last of [`Self::publishes`] that this log has granted, the newest first.
-    pub(crate) fn own_publishes(&self) -> impl Iterator<Item = Publish> {
-        let folded = usize::from(self.sessions.len() >= SESSIONS_MAX);
-        let newest = self.sessions.iter().skip(folded).rev();
-        let own = newest.take_while(|it| it.rank == Rank::of(it.epoch));
-        own.map(Session::publish)
-    }
-}
-
-impl Marks {
-    /// Extends the labels of sessions to the publishes that have joined them in this row.
-    pub fn follow(&mut self, row: &Recording, gap_ms: u64) {
-        self.follow_publishes(&row.publishes().collect::<Vec<_>>(), gap_ms);
     }
 }
 

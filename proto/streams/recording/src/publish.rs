@@ -1,7 +1,8 @@
-//! How a mark names a publish.
+//! The epochs and wall times of publishes, by which segments without a label are assigned to broadcasts.
 
 use model::Epoch;
 
+use crate::entry::Entry;
 use crate::segment_name::Segment;
 
 /// Two origins may date the same segment differently by this much.
@@ -41,7 +42,9 @@ impl Span {
 }
 
 impl Publish {
-    pub(crate) const fn of(first: &Segment, last: &Segment) -> Self {
+    /// `entries` must not be empty.
+    pub(crate) fn of_entries(entries: &[Entry]) -> Self {
+        let (first, last) = (&entries[0].segment, &entries[entries.len() - 1].segment);
         Self {
             span: Span {
                 until_ms: last.wall_ms,
@@ -49,6 +52,14 @@ impl Publish {
             },
             ended_ms: last.wall_ms.saturating_add(last.duration_ms),
         }
+    }
+
+    /// Whether `later` is a reconnect after a pause of at most `gap_ms`. A reconnect always has a greater epoch.
+    pub(crate) fn is_continued_by(&self, later: &Self, gap_ms: u64) -> bool {
+        let from_ms = self.span.from_ms.saturating_sub(gap_ms);
+        gap_ms > 0
+            && self.span.epoch < later.span.epoch
+            && (from_ms..=self.ended_ms.saturating_add(gap_ms)).contains(&later.span.from_ms)
     }
 
     /// The span that also has the copies which other origins have dated differently.

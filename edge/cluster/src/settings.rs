@@ -1,0 +1,61 @@
+//! This edge's copy of the [followed tables](settings::follow), and the [lease](settings::lease) under which it serves recordings.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use settings::Tables;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+/// How long a request waits for the renewal of a lease that has lapsed.
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// See the [module](self). Clones are the same.
+#[derive(Clone, Debug, Default)]
+pub struct Settings(watch::Sender<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    tables: Arc<Tables>,
+    leased_until: Option<Instant>,
+    origin_token: Bytes,
+}
+
+impl Settings {
+    /// The copy, which may be outdated.
+    pub fn tables(&self) -> Arc<Tables> {
+        self.0.borrow().tables.clone()
+    }
+
+    /// The copy, if it has every change that was acknowledged. `None` if the lease has lapsed, and is not renewed soon.
+    pub async fn confirmed(&self) -> Option<Arc<Tables>> {
+        let is_leased = |state: &State| state.leased_until.is_some_and(|end| Instant::now() < end);
+        let mut states = self.0.subscribe();
+        let leased = tokio::time::timeout(RENEWAL_TIMEOUT, states.wait_for(is_leased));
+        Some(leased.await.ok()?.ok()?.tables.clone())
+    }
+
+    /// The fingerprint of the admin token of the origin that has renewed the lease last. Empty if that origin has no token.
+    pub fn origin_token(&self) -> Bytes {
+        self.0.borrow().origin_token.clone()
+    }
+
+    /// Takes a new copy.
+    pub fn set_tables(&self, tables: Arc<Tables>) {
+        self.0.send_modify(|state| state.tables = tables);
+    }
+
+    /// Renews the lease. The copy must have the position that the origin has named.
+    pub fn renew(&self, asked: Instant, origin_token: Bytes) {
+        self.0.send_modify(|state| {
+            state.leased_until = Some(asked + settings::lease::TERM);
+            state.origin_token = origin_token;
+        });
+    }
+
+    /// Ends the lease at once.
+    pub fn end_lease(&self) {
+        self.0.send_modify(|state| state.leased_until = None);
+    }
+}
