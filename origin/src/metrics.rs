@@ -298,10 +298,10 @@ pub(crate) fn of_copies(metrics: &Metrics, repair: origin_recorder::Repair) {
          digests were not enough.",
     );
     metrics.on_scrape(move || {
-        let health = repair.health(0);
+        let health = repair.report.health(0);
         missing.set(level(health.missing));
         unverified.set(level(health.unverified));
-        catch_up(&comparisons, repair.comparisons());
+        catch_up(&comparisons, repair.passes.comparisons());
         std::future::ready(())
     });
 }

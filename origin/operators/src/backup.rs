@@ -112,7 +112,7 @@ impl Backups {
     ) -> Result<StoredSegments, Error> {
         // The catalog is read first, so that it has no segment that the stores have received after their listing.
         let expected = match open && page.after.is_empty() {
-            true => self.recorder.repair().expected(key).await?,
+            true => self.recorder.repair().losses.expected(key).await?,
             false => None,
         };
         let (since_ms, enough) = api::backup::extent(page);
@@ -139,7 +139,7 @@ impl Backups {
         self.raft.barrier().await?;
         let (stored, silent) = self.reader.reader().streams().await;
         let live = self.raft.streams(usize::MAX).await?.into_iter();
-        let lost = self.recorder.repair().streams_with_losses();
+        let lost = self.recorder.repair().losses.streams_with_losses();
         let all = stored
             .into_iter()
             .chain(live.map(|(key, _)| key))

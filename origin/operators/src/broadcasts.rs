@@ -322,7 +322,8 @@ impl Broadcasts {
             );
             self.recorder
                 .repair()
-                .delete_session(key, session.long_id(), is_recorded, gap_ms)
+                .edits
+                .delete_broadcast(key, session.long_id(), is_recorded, gap_ms)
                 .await?
         } else {
             self.change_row(key, &found.row, &|row| row.delete(now_ms()))

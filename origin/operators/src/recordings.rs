@@ -173,7 +173,7 @@ impl Recordings {
             .tables()
             .enabled()
             .ok_or_else(origin_raft::not_enabled)?;
-        let deletion = self.recorder.repair().delete(key);
+        let deletion = self.recorder.repair().edits.delete(key);
         let segments = decided(2 * CHANGE_TIMEOUT, deletion).await?;
         tokio::join!(
             self.reports.until_leases_follow(),
@@ -186,7 +186,7 @@ impl Recordings {
 
     /// Returns how many recordings lacked media.
     pub(super) async fn forget_losses(&self, key: Option<StreamKey>) -> Result<usize, Error> {
-        Ok(self.recorder.repair().forget_losses(key).await?)
+        Ok(self.recorder.repair().edits.forget_losses(key).await?)
     }
 
     /// The Raft log gets only the ticket's hash.

@@ -55,7 +55,7 @@ impl Segments {
         clip: Option<Clip>,
     ) -> Result<response::Segments, Error> {
         // The catalog is read first, as for a backup. Without a majority, only the losses count that are known already.
-        let expected = self.recorder.repair().expected(key);
+        let expected = self.recorder.repair().losses.expected(key);
         let expected = tokio::time::timeout(REPORT_TIMEOUT, expected).await;
         let expected = expected.ok().and_then(|it| it.ok().flatten());
         let listed = self.recordings.listing(key).await?;
@@ -110,7 +110,7 @@ impl Segments {
     ) -> Result<usize, Error> {
         check_segment(&segment, &file)?;
         if !segment.is_imported() {
-            self.recorder.repair().admit(key, &segment).await?;
+            self.recorder.repair().edits.admit(key, &segment).await?;
         }
         let others = self.raft.others().await;
         let (wanted, mut copies, mut failures) =

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::debug;
 
-use super::storing::Ending;
+use super::capture::storing::Ending;
 use origin_raft::{RaftHandle, not_enabled};
 
 /// Rows that are written at a time. The log commits them together.

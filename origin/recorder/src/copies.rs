@@ -11,7 +11,7 @@ use recording::seal::{self, Provenance};
 use tracing::warn;
 
 use super::Recorder;
-use super::folder::Vouched;
+use super::store::folder::Vouched;
 
 impl Recorder {
     /// Returns the checksum of a file that was received. Works with the disk.
@@ -84,7 +84,7 @@ impl Recorder {
         match is_sealed.then(|| seal::verify(segment, &file, || None)) {
             Some(Err(damage)) => {
                 warn!(stream = %key, %segment, %damage, "a recording segment in the object store is damaged");
-                self.repair.note_damaged_object(key, *segment);
+                self.repair.report.note_damaged_object(key, *segment);
                 Err(io::ErrorKind::NotFound.into())
             }
             Some(Ok(_)) | None => Ok(file),

@@ -121,7 +121,7 @@ impl Cluster for Service {
             fresh_copies,
             audit,
         } = request.into_inner();
-        let copies = self.repair.copies(fresh_copies, audit).await;
+        let copies = self.repair.report.copies(fresh_copies, audit).await;
         let mut status = self.raft.status(digest).await?;
         status.copies = Some(copies);
         node::admin::VERSION.clone_into(&mut status.version);
@@ -162,7 +162,7 @@ impl Cluster for Service {
     ) -> Result<Response<RemoveReply>, Status> {
         let (came, _, remove) = request.into_parts();
         if !remove.force {
-            self.repair.prepare_removal(&remove.origins).await?;
+            self.repair.removal.prepare_removal(&remove.origins).await?;
         }
         match self.raft.change(Change::Remove(remove.clone())).await {
             Ok(Changed::Removed(reply)) => Ok(Response::new(reply)),

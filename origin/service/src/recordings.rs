@@ -75,16 +75,17 @@ impl Service {
         let (repair, is_last, of) = (self.recorder.repair(), details.is_last, key.clone());
         if is_import {
             repair
+                .edits
                 .import(&key, &segment, import_step(details.step()))
                 .await?;
         }
         self.with_files(move |it| it.keep_copy((&of, &segment), (file, checksum), &details))
             .await?;
         if is_repair {
-            repair.tidy_if_deleted(&key, segment).await;
+            repair.passes.tidy_if_deleted(&key, segment).await;
         }
         match is_import && is_last {
-            true => repair.finish_import(&key, &segment).await,
+            true => repair.edits.finish_import(&key, &segment).await,
             false => Ok(()),
         }
     }
@@ -191,6 +192,7 @@ impl Recordings for Service {
         let (held, folds) = self
             .recorder
             .repair()
+            .passes
             .inventory(&key, before, extent)
             .await?;
         let Inventory {
@@ -212,7 +214,7 @@ impl Recordings for Service {
         query: Request<StoreHealthQuery>,
     ) -> Result<Response<StoreHealth>, Status> {
         Ok(Response::new(
-            self.recorder.repair().health(query.get_ref().audit),
+            self.recorder.repair().report.health(query.get_ref().audit),
         ))
     }
 
@@ -220,12 +222,17 @@ impl Recordings for Service {
         &self,
         _: Request<RecordingNamesQuery>,
     ) -> Result<Response<Self::DigestsStream>, Status> {
-        Ok(answer(self.recorder.repair().offer().await?.into_iter()))
+        Ok(answer(
+            self.recorder.repair().digests.offer().await?.into_iter(),
+        ))
     }
 
     async fn evacuate(&self, request: Request<Evacuation>) -> Result<Response<Evacuated>, Status> {
         Ok(Response::new(
-            self.recorder.repair().evacuate(request.into_inner().nodes),
+            self.recorder
+                .repair()
+                .removal
+                .evacuate(request.into_inner().nodes),
         ))
     }
 
@@ -311,7 +318,7 @@ impl Recordings for Service {
         request: Request<RecordingQuery>,
     ) -> Result<Response<RecordingDeleted>, Status> {
         let key = key(request.into_inner().key)?;
-        let segments = self.recorder.repair().delete(&key).await?;
+        let segments = self.recorder.repair().edits.delete(&key).await?;
         Ok(Response::new(RecordingDeleted { segments }))
     }
 

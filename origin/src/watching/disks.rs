@@ -68,7 +68,7 @@ pub(super) fn watch(
         on_sample: Box::new(move |free| {
             edges.links().set_writable(room.takes_segments(free.ok()));
             let error = free.err();
-            repair.set_unwritable(error.is_some());
+            repair.context.set_unwritable(error.is_some());
             match (&condition, error) {
                 (Some(condition), Some(error)) => condition.break_with(error),
                 (Some(condition), None) => condition.hold(),

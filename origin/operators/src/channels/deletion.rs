@@ -44,7 +44,7 @@ impl Channels {
         let repair = self.recorder.repair();
         decided(
             2 * CHANGE_TIMEOUT,
-            repair.delete_with(&stream, &delete_channel),
+            repair.edits.delete_with(&stream, &delete_channel),
         )
         .await?;
         let stored = self

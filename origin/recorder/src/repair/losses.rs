@@ -1,6 +1,7 @@
-//! Keeps the rows about [media that is in no store](recording::presence), and finds out whether a bucket was emptied.
+//! Keeps the rows about [media that is in no store](recording::presence).
 
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use ledger::tables::{Draft, Schema, Write};
@@ -8,15 +9,13 @@ use model::{LogIndex, StreamKey};
 use node::clock::now_ms;
 use recording::presence::{Expected, Expired, Losses};
 use recording::repair::Schedule;
-use recording::repair::pass::Work;
 use recording::{Recording, Segment, retention};
 use tonic::Status;
-use tracing::{debug, info, warn};
 
-use super::report::SHOWN_MAX;
-use super::{Repair, bucket_error};
-use crate::bucket::Bucket;
+use super::context::{Context, bucket_error};
+use super::findings::SHOWN_MAX;
 use crate::catalog::{self, Row, stream_named};
+use crate::store::bucket::Bucket;
 
 /// How often the rows of losses are read for the problems.
 const READ_EVERY: Duration = Duration::from_secs(1);
@@ -25,18 +24,11 @@ const READ_EVERY: Duration = Duration::from_secs(1);
 const LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The shortest time for which a lifecycle rule keeps an object.
-const LIFECYCLE_MS: u64 = 86_400_000;
-
-/// How often the leader looks for its sentinel in the bucket, and the pause after a failure.
-const SENTINEL_EVERY: Duration = Duration::from_secs(60);
-const SENTINEL_AGAIN: Duration = Duration::from_secs(5);
-
-/// The age at which the sentinel is written again, so that no lifecycle rule removes it.
-const SENTINEL_RENEWED_MS: u64 = LIFECYCLE_MS / 4;
+pub(super) const LIFECYCLE_MS: u64 = 86_400_000;
 
 /// The Raft log with this name has written a [sentinel](Bucket::write_sentinel).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct HasSentinel(u64);
+pub(super) struct HasSentinel(pub(super) u64);
 
 impl Schema for HasSentinel {
     const TABLE: &'static str = "bucket-sentinel";
@@ -50,11 +42,16 @@ impl Schema for HasSentinel {
     }
 }
 
-impl Repair {
+#[derive(Clone)]
+pub struct LossRows {
+    pub(super) context: Arc<Context>,
+}
+
+impl LossRows {
     /// What the stores should have of a recording now. `None` if the cluster has no catalog yet.
     pub async fn expected(&self, key: &StreamKey) -> Result<Option<Expected>, Status> {
-        self.0.setup.raft.barrier().await?;
-        let Some(row) = catalog::read(&self.0.setup.raft, key).await? else {
+        self.context.setup.raft.barrier().await?;
+        let Some(row) = catalog::read(&self.context.setup.raft, key).await? else {
             return Ok(None);
         };
         let mut expected = self.expected_by(key, row);
@@ -62,25 +59,9 @@ impl Repair {
         Ok(Some(expected))
     }
 
-    /// Stops expecting the missing media of a recording, or of all recordings. Returns how many of them lacked media.
-    pub async fn forget_losses(&self, key: Option<StreamKey>) -> Result<usize, Status> {
-        let raft = &self.0.setup.raft;
-        if let Some(key) = &key {
-            self.repair_all(vec![key.clone()], Work::Count).await?;
-        }
-        raft.barrier().await?;
-        let mut keys = self.streams_with_losses();
-        keys.retain(|it| key.as_ref().is_none_or(|key| key == it));
-        for key in &keys {
-            raft.update::<Losses>(&key.to_string(), |_| None).await?;
-            info!(stream = %key, "the loss of recorded media is accepted");
-        }
-        Ok(keys.len())
-    }
-
     /// The recordings that may lack media. The catalog does not list those that lack all of it.
     pub fn streams_with_losses(&self) -> Vec<StreamKey> {
-        let tables = self.0.setup.raft.tables();
+        let tables = self.context.setup.raft.tables();
         tables.keys::<Losses>("").filter_map(stream_named).collect()
     }
 
@@ -91,7 +72,7 @@ impl Repair {
         version: LogIndex,
         found: Option<Recording>,
     ) -> Result<bool, Status> {
-        let (raft, name) = (&self.0.setup.raft, key.to_string());
+        let (raft, name) = (&self.context.setup.raft, key.to_string());
         let write = Write::new(&name, version, found.as_ref());
         let (tables, row) = (raft.tables(), catalog::read(raft, key).await?);
         let is_current = tables.get::<Recording>(&name).version == version;
@@ -119,7 +100,7 @@ impl Repair {
     /// Retention is about to remove these segments. Without a majority, the Raft log learns of that later.
     pub(super) async fn note_expiry(&self, key: &StreamKey, segments: &[Segment]) {
         let is_only = {
-            let unwritten = &mut self.0.findings.lock().unwritten_expiries;
+            let unwritten = &mut self.context.findings.lock().unwritten_expiries;
             let known = unwritten.entry(key.clone()).or_default();
             *known = Expired::of(segments).max(*known);
             unwritten.len() == 1
@@ -131,14 +112,18 @@ impl Repair {
     }
 
     async fn write_expiries(&self) {
-        let unwritten = self.0.findings.lock().unwritten_expiries.clone();
+        let unwritten = self.context.findings.lock().unwritten_expiries.clone();
         for (key, expired) in unwritten {
             let name = key.to_string();
-            let written = self.0.setup.raft.update(&name, |it| it.max(Some(expired)));
+            let written = self
+                .context
+                .setup
+                .raft
+                .update(&name, |it| it.max(Some(expired)));
             if !matches!(tokio::time::timeout(LOG_TIMEOUT, written).await, Ok(Ok(()))) {
                 return;
             }
-            let unwritten = &mut self.0.findings.lock().unwritten_expiries;
+            let unwritten = &mut self.context.findings.lock().unwritten_expiries;
             if unwritten.get(&key) == Some(&expired) {
                 unwritten.remove(&key);
             }
@@ -148,22 +133,38 @@ impl Repair {
     /// Whether the repair has found that media of a recording is in no store.
     #[must_use]
     pub fn has_losses(&self, key: &StreamKey, row: &Row) -> bool {
-        let losses = self.0.setup.raft.tables().get::<Losses>(&key.to_string());
+        let losses = self
+            .context
+            .setup
+            .raft
+            .tables()
+            .get::<Losses>(&key.to_string());
         losses.row.is_some() && self.expected_by(key, row.clone()).missing().is_some()
     }
 
     fn expected_by(&self, key: &StreamKey, row: Row) -> Expected {
-        let (tables, name) = (self.0.setup.raft.tables(), key.to_string());
+        let (tables, name) = (self.context.setup.raft.tables(), key.to_string());
         let noted = tables.get::<Expired>(&name).row;
-        let unwritten = self.0.findings.lock().unwritten_expiries.get(key).copied();
-        // An origin without a majority, or of release 0.4.0, removes segments without a note.
-        let max_age_ms = self.max_age(key).as_millis().try_into().unwrap_or(u64::MAX);
+        let unwritten = self
+            .context
+            .findings
+            .lock()
+            .unwritten_expiries
+            .get(key)
+            .copied();
+        // An origin without a majority removes segments without a note.
+        let max_age_ms = self
+            .context
+            .max_age(key)
+            .as_millis()
+            .try_into()
+            .unwrap_or(u64::MAX);
         let by_age = retention::expired_before(Some(now_ms()), max_age_ms);
-        let peers = self.0.setup.stores.peers().unwrap_or_default();
+        let peers = self.context.setup.stores.peers().unwrap_or_default();
         let evicted = peers
             .iter()
             .filter_map(|it| Some(it.health?.evicted_before_ms));
-        let own = self.0.schedule.lock().health(0, 0).evicted_before_ms;
+        let own = self.context.schedule.lock().health(0, 0).evicted_before_ms;
         let noted = noted.max(unwritten).unwrap_or_default();
         Expected {
             catalog: row.catalog,
@@ -177,7 +178,7 @@ impl Repair {
     async fn allow_for_lifecycle(&self, expected: &mut Expected) -> Result<(), Status> {
         let lifecycle_ms = now_ms().saturating_sub(LIFECYCLE_MS);
         let summary = expected.catalog.recording.summary();
-        if let Some(bucket) = &self.0.setup.bucket
+        if let Some(bucket) = &self.context.setup.bucket
             && summary.is_some_and(|it| it.began_ms < lifecycle_ms)
             && self.sentinel(bucket).await?.is_ok()
         {
@@ -187,72 +188,24 @@ impl Repair {
     }
 
     /// When the sentinel was written, or 0 if there has been none yet. The inner error says that the sentinel is gone.
-    async fn sentinel(&self, bucket: &Bucket) -> Result<Result<u64, ()>, Status> {
-        let log = self.learn_log().await?;
-        if self.0.setup.raft.tables().get("").row != Some(HasSentinel(log)) {
+    pub(super) async fn sentinel(&self, bucket: &Bucket) -> Result<Result<u64, ()>, Status> {
+        let log = self.context.learn_log().await?;
+        if self.context.setup.raft.tables().get("").row != Some(HasSentinel(log)) {
             return Ok(Ok(0));
         }
         let written_ms = bucket.sentinel(log).await.map_err(bucket_error)?;
         Ok(written_ms.ok_or(()))
     }
 
-    /// No sweep lists a bucket. So the leader compares all recordings when the sentinel is gone.
-    async fn check_sentinel(&self, bucket: &Bucket) -> Result<(), Status> {
-        let setup = &self.0.setup;
-        setup.raft.until_enabled().await?;
-        match self.sentinel(bucket).await? {
-            Ok(written_ms) if now_ms().saturating_sub(written_ms) < SENTINEL_RENEWED_MS => {
-                return Ok(());
-            }
-            Ok(_) => {}
-            Err(()) => {
-                let peers = setup.stores.poll().await.unwrap_or_default();
-                if peers.iter().any(|it| it.health.is_none()) {
-                    return Err(Status::unavailable("an origin may have the recordings"));
-                }
-                warn!(
-                    "the object store was emptied or is another one: all recordings are compared"
-                );
-                let tables = setup.raft.tables();
-                let rows = tables
-                    .rows::<Recording>()
-                    .filter(|it| it.1.summary().is_some());
-                let keys = rows.filter_map(|(name, _)| stream_named(name)).collect();
-                self.repair_all(keys, Work::Count).await?;
-            }
-        }
-        let log = self.learn_log().await?;
-        bucket.write_sentinel(log).await.map_err(bucket_error)?;
-        setup.raft.update("", |_| Some(HasSentinel(log))).await
-    }
-
-    pub(super) async fn watch_sentinel(self) {
-        let setup = &self.0.setup;
-        let (Some(bucket), mut lead) = (&setup.bucket, setup.lead.clone()) else {
-            return;
-        };
-        while lead.wait_for(|it| it.here).await.is_ok() {
-            let began = Instant::now();
-            let pause = match self.check_sentinel(bucket).await {
-                Ok(()) => retention::pause(SENTINEL_EVERY, setup.settings.keep_trash),
-                Err(why) => {
-                    debug!(why = why.message(), "the sentinel is checked later");
-                    SENTINEL_AGAIN.max(began.elapsed())
-                }
-            };
-            tokio::time::sleep(pause).await;
-        }
-    }
-
     /// The leader reports the losses, and removes the rows of those that have ended.
     pub(super) async fn watch_losses(self) {
-        let (setup, mut has_led) = (&self.0.setup, false);
+        let (setup, mut has_led) = (&self.context.setup, false);
         loop {
             self.write_expiries().await;
             let (mut missing, leads) = (Vec::new(), setup.lead.borrow().here);
             if !std::mem::replace(&mut has_led, leads) && leads {
                 // Only the leader's sweep looks at rows without files, and the first sweep may precede the election.
-                self.change(Schedule::sweep_soon);
+                self.context.change(Schedule::sweep_soon);
             }
             let keys = leads.then(|| self.streams_with_losses());
             for key in keys.into_iter().flatten().take(SHOWN_MAX) {
@@ -268,7 +221,7 @@ impl Repair {
                         tokio::time::timeout(LOG_TIMEOUT, setup.raft.update(&name, remove)).await;
                 }
             }
-            self.0.findings.lock().missing = missing;
+            self.context.findings.lock().missing = missing;
             tokio::time::sleep(READ_EVERY).await;
         }
     }

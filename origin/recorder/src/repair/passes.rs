@@ -1,6 +1,11 @@
 //! Starts the [passes](Pass) on one recording, and passes their events on.
 
-use std::sync::atomic::Ordering;
+mod days;
+mod steps;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use fabric::v1::inventory_query::Before as Asked;
 use futures_util::StreamExt as _;
@@ -14,12 +19,16 @@ use recording::{Catalog, Folds, Segment};
 use tonic::Status;
 use tracing::info;
 
-use super::steps::Steps;
-use super::{Repair, fault};
+use self::steps::Steps;
+use super::context::{Context, fault};
+use super::losses::LossRows;
 use crate::catalog;
 
 /// Recordings that are repaired at a time.
 const STREAMS: usize = 8;
+
+/// One lock for each stream whose segments are being removed from the object store.
+type BucketLocks = parking_lot::Mutex<BTreeMap<StreamKey, Weak<tokio::sync::Mutex<()>>>>;
 
 impl From<catalog::Row> for Row {
     fn from(row: catalog::Row) -> Self {
@@ -30,15 +39,27 @@ impl From<catalog::Row> for Row {
     }
 }
 
-impl Repair {
+#[derive(Clone)]
+pub struct Passes {
+    pub(super) context: Arc<Context>,
+    pub(super) losses: LossRows,
+    pub(super) bucket_locks: Arc<BucketLocks>,
+    /// Times that the segments of a recording were listed.
+    pub(super) comparisons: Arc<AtomicU64>,
+}
+
+impl Passes {
     pub(super) fn pass_setup(&self, key: &StreamKey) -> pass::Setup {
-        let (leads, max_age) = (self.0.setup.lead.borrow().here, self.max_age(key));
+        let (leads, max_age) = (
+            self.context.setup.lead.borrow().here,
+            self.context.max_age(key),
+        );
         pass::Setup {
             key: key.clone(),
-            has_bucket: self.0.setup.bucket.is_some(),
+            has_bucket: self.context.setup.bucket.is_some(),
             leads,
             max_age,
-            left_in_bucket: self.0.schedule.lock().left_in(key, Place::Bucket),
+            left_in_bucket: self.context.schedule.lock().left_in(key, Place::Bucket),
         }
     }
 
@@ -84,9 +105,9 @@ impl Repair {
     }
 
     pub(super) fn handle_event(&self, key: &StreamKey, event: &Event) {
-        self.change(|it| it.handle_event(key, event));
+        self.context.change(|it| it.handle_event(key, event));
         match event {
-            Event::Lost(lost) => self.0.findings.lock().note_vanished(key, lost),
+            Event::Lost(lost) => self.context.findings.lock().note_vanished(key, lost),
             Event::Removed(segments) => {
                 info!(stream = %key, segments, "removed deleted or replaced recording segments");
             }
@@ -115,7 +136,7 @@ impl Repair {
     }
 
     async fn repair(&self, key: StreamKey, work: Work) -> Result<(), Status> {
-        let ticket = self.change(|it| it.begin(&key, work));
+        let ticket = self.context.change(|it| it.begin(&key, work));
         let results = match self.extent(&key).await {
             Extent::Outline => self.repair_by_day(&key, ticket.work).await,
             Extent::All | Extent::Day(_) => {
@@ -126,7 +147,9 @@ impl Repair {
         };
         let failures = results.into_iter().filter_map(Result::err);
         let failure = failures.max_by_key(|why| fault(why) == Fault::Cluster);
-        let is_retried = self.change(|it| it.end(&key, ticket, failure.as_ref().map(fault)));
+        let is_retried = self
+            .context
+            .change(|it| it.end(&key, ticket, failure.as_ref().map(fault)));
         failure.filter(|_| is_retried).map_or(Ok(()), Err)
     }
 
@@ -137,7 +160,7 @@ impl Repair {
         before: Asked,
         extent: Extent,
     ) -> Result<(Vec<Held>, Folds), Status> {
-        self.0.comparisons.fetch_add(1, Ordering::Relaxed);
+        self.comparisons.fetch_add(1, Ordering::Relaxed);
         let mut before = match before {
             Asked::Nothing => Before::Nothing,
             Asked::Tidy => Before::Tidy,
@@ -189,7 +212,7 @@ impl Repair {
 
     /// Has all stores that answer remove what was just deleted. The sweep makes up for what fails here.
     pub(super) async fn remove_everywhere(&self, key: &StreamKey) {
-        let mut peers = self.0.setup.stores.peers().unwrap_or_default();
+        let mut peers = self.context.setup.stores.peers().unwrap_or_default();
         peers.retain(|peer| peer.health.is_some());
         let others = peers
             .iter()
@@ -201,10 +224,14 @@ impl Repair {
     /// An origin that has just returned may send a copy before it learns of the deletion. Without this call, that copy would stay
     /// until the next rescan.
     pub async fn tidy_if_deleted(&self, key: &StreamKey, segment: Segment) {
-        if let Ok(Some(row)) = catalog::read(&self.0.setup.raft, key).await
+        if let Ok(Some(row)) = catalog::read(&self.context.setup.raft, key).await
             && !row.catalog.garbage([segment]).is_empty()
         {
-            self.change(|it| it.queue(key, Work::Tidy));
+            self.context.change(|it| it.queue(key, Work::Tidy));
         }
+    }
+
+    pub fn comparisons(&self) -> u64 {
+        self.comparisons.load(Ordering::Relaxed)
     }
 }

@@ -1,7 +1,8 @@
-//! Carries out the rounds of [retention](Expiry) in the folder, and looks after the markers and the trash of the object store.
+//! Carries out the rounds of [retention](Expiry) in the folder.
 
 use std::io;
-use std::time::{Duration, Instant};
+use std::sync::Arc;
+use std::time::Instant;
 
 use model::StreamKey;
 use recording::index::Summary;
@@ -13,52 +14,38 @@ use recording::sessions::Decisions;
 use recording::{Day, Segment, retention};
 use settings::channel::Channel;
 use tonic::Status;
-use tracing::{debug, info};
+use tracing::info;
 
-use super::{Repair, bucket_error, fault};
-use crate::bucket::{Bucket, Logs};
-use crate::folder::Folder;
+use super::context::{Context, fault};
+use super::digests::Digests;
+use super::losses::LossRows;
+use crate::store::folder::Folder;
 
 /// The oldest days of a long recording that one round looks at.
 const DAYS: usize = 3;
 
-/// How often the markers of a bucket are read, how often its trash is emptied, and the pause after a failure.
-const TEND_EVERY: Duration = Duration::from_secs(60);
-const EMPTY_EVERY: Duration = Duration::from_secs(3_600);
-const TEND_AGAIN: Duration = Duration::from_secs(5);
+#[derive(Clone)]
+pub(super) struct Retention {
+    pub(super) context: Arc<Context>,
+    pub(super) losses: LossRows,
+    pub(super) digests: Digests,
+}
 
-impl Repair {
-    /// The age at which a stream's segments are removed; 0 keeps them. Its channel takes precedence over the configuration.
-    pub fn max_age(&self, key: &StreamKey) -> Duration {
-        let setup = &self.0.setup;
-        // Before the migration, a channel that keeps its recording longer is not known.
-        if !setup.raft.is_migrated() {
-            return Duration::ZERO;
-        }
-        let of_channel =
-            Channel::of(&setup.raft.tables(), key).and_then(|it| it.settings.keep_seconds);
-        of_channel.map_or(setup.rules.of(key).max_age, Duration::from_secs)
-    }
-
-    /// Whether [`Self::max_age`] is above 0 for any stream.
+impl Retention {
+    /// Whether [`Context::max_age`] is above 0 for any stream.
     fn has_ages(&self) -> bool {
-        let setup = &self.0.setup;
+        let setup = &self.context.setup;
         let is_limited = |(_, channel): (&str, Channel)| channel.settings.keep_seconds > Some(0);
         setup.rules.any(|rule| !rule.max_age.is_zero())
             || setup.raft.tables().rows().any(is_limited)
     }
 
-    async fn time_of_cluster(&self) -> Option<u64> {
-        self.members(&self.0.setup.stores.poll().await?)
-            .trusted_now()
-    }
-
     pub(super) async fn retain_for_ever(self) {
-        let setup = &self.0.setup;
+        let setup = &self.context.setup;
         loop {
-            let evicted_before_ms = self.next(Schedule::poll_retention).await;
+            let evicted_before_ms = self.context.next(Schedule::poll_retention).await;
             let round = Expiry::new(expiry::Setup {
-                trusted_now: self.time_of_cluster().await,
+                trusted_now: self.context.time_of_cluster().await,
                 has_ages: self.has_ages(),
                 max_size: setup.settings.max_size,
                 keep_trash: setup.settings.keep_trash,
@@ -70,7 +57,8 @@ impl Repair {
             let cause =
                 |why: Status| format!("Old recordings cannot be removed: {}.", why.message());
             setup.retention_error.set(failed.map(cause));
-            self.change(|it| it.handle_retained(began.elapsed(), Instant::now()));
+            self.context
+                .change(|it| it.handle_retained(began.elapsed(), Instant::now()));
         }
     }
 
@@ -92,21 +80,21 @@ impl Repair {
 
     async fn retention_step(&self, step: Step, removed: &mut u64) -> Result<Answer, Status> {
         match step {
-            Step::Barrier => self.0.setup.raft.barrier().await?,
+            Step::Barrier => self.context.setup.raft.barrier().await?,
             Step::ReadStreams => {
-                let digests = self.digests(Depth::Changed).await?;
-                let tables = self.0.setup.raft.tables();
+                let digests = self.digests.digests(Depth::Changed).await?;
+                let tables = self.context.setup.raft.tables();
                 let streams = digests.iter().map(|(key, digest)| Stream {
                     key: key.clone(),
                     digest: *digest,
-                    max_age: self.max_age(key),
+                    max_age: self.context.max_age(key),
                     uses_trash: settings::position(&tables).is_none()
                         || Channel::of(&tables, key).is_some(),
                 });
                 return Ok(Answer::Streams(streams.collect()));
             }
             Step::ReadSizes(keys) => {
-                let sizes = self.with_folder(move |folder| {
+                let sizes = self.context.with_folder(move |folder| {
                     let all = keys
                         .iter()
                         .flat_map(|key| sizes(folder, key).unwrap_or_default());
@@ -114,14 +102,18 @@ impl Repair {
                 });
                 return sizes.await.map(Answer::Sizes);
             }
-            Step::Announce(before_ms) => self.change(|it| it.set_evicted_before(before_ms)),
+            Step::Announce(before_ms) => self.context.change(|it| it.set_evicted_before(before_ms)),
             Step::Survey(key) => {
-                let decisions = settings::broadcast::decisions(&self.0.setup.raft.tables(), &key);
-                let held = self.with_folder(move |it| oldest(it, &key, &decisions));
+                let decisions =
+                    settings::broadcast::decisions(&self.context.setup.raft.tables(), &key);
+                let held = self
+                    .context
+                    .with_folder(move |it| oldest(it, &key, &decisions));
                 return held.await.map(Answer::Survey);
             }
             Step::Redate(key, segments) => {
-                self.with_folder(move |it| it.redate(&key, &segments))
+                self.context
+                    .with_folder(move |it| it.redate(&key, &segments))
                     .await?;
             }
             Step::Remove(key, segments) => {
@@ -131,7 +123,8 @@ impl Repair {
                 *removed += self.expire(key, segments, Folder::discard).await?;
             }
             Step::EmptyTrash { before_ms, room } => {
-                self.with_folder(move |it| it.empty_trash(before_ms, room))
+                self.context
+                    .with_folder(move |it| it.empty_trash(before_ms, room))
                     .await?;
             }
         }
@@ -145,64 +138,14 @@ impl Repair {
         segments: Vec<Segment>,
         remove: fn(&Folder, &StreamKey, &[Segment]) -> io::Result<u64>,
     ) -> Result<u64, Status> {
-        self.note_expiry(&key, &segments).await;
+        self.losses.note_expiry(&key, &segments).await;
         let own = key.clone();
         let removed = self
+            .context
             .with_folder(move |it| remove(it, &own, &segments))
             .await;
-        self.check(&key);
+        self.context.check(&key);
         removed
-    }
-
-    /// Reads the markers of the bucket, and remembers the neighbours for the problems.
-    pub(super) async fn bucket_logs(&self, bucket: &Bucket) -> Result<Logs, Status> {
-        let logs = bucket
-            .logs(self.learn_log().await?)
-            .await
-            .map_err(bucket_error)?;
-        let markers = logs
-            .neighbours
-            .iter()
-            .map(|log| bucket.marker(*log).to_string());
-        self.0.findings.lock().other_markers = markers.collect();
-        Ok(logs)
-    }
-
-    /// Keeps the marker of this log in the bucket. The leader also empties the trash there.
-    pub(super) async fn tend_bucket(self) {
-        let Some(bucket) = self.0.setup.bucket.clone() else {
-            return;
-        };
-        let (mut empty_at, keep_trash) = (Instant::now(), self.0.setup.settings.keep_trash);
-        loop {
-            let is_due = self.0.setup.lead.borrow().here && empty_at <= Instant::now();
-            let pause = match self.tend(&bucket, is_due).await {
-                Ok(()) => {
-                    if is_due {
-                        empty_at = Instant::now() + retention::pause(EMPTY_EVERY, keep_trash);
-                    }
-                    retention::pause(TEND_EVERY, keep_trash)
-                }
-                Err(why) => {
-                    debug!(
-                        why = why.message(),
-                        "the object store is looked after later"
-                    );
-                    TEND_AGAIN
-                }
-            };
-            tokio::time::sleep(pause).await;
-        }
-    }
-
-    async fn tend(&self, bucket: &Bucket, empties_trash: bool) -> Result<(), Status> {
-        self.bucket_logs(bucket).await?;
-        if empties_trash {
-            let keep_trash = self.0.setup.settings.keep_trash;
-            let before_ms = retention::trash_before(self.time_of_cluster().await, keep_trash);
-            bucket.empty_trash(before_ms).await.map_err(bucket_error)?;
-        }
-        Ok(())
     }
 }
 

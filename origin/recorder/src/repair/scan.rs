@@ -1,5 +1,6 @@
 //! Lists in the catalog what the stores had before it: after an update, a restore, or a change of the object store.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,9 +12,10 @@ use recording::repair::Pass;
 use tonic::Status;
 use tracing::{info, warn};
 
-use super::{Repair, bucket_error};
-use crate::bucket::{Bucket, Scan};
+use super::context::{Context, bucket_error};
+use super::passes::Passes;
 use crate::catalog::{self, WRITES};
+use crate::store::bucket::{Bucket, Scan};
 
 /// The key of the object store among the names of origins, which have no slash.
 const BUCKET: &str = "/bucket";
@@ -42,10 +44,16 @@ impl Schema for Scanned {
     }
 }
 
-impl Repair {
+#[derive(Clone)]
+pub struct Scans {
+    pub(super) context: Arc<Context>,
+    pub(super) passes: Passes,
+}
+
+impl Scans {
     /// Whether the catalog has all recordings of the object store.
     pub async fn knows_bucket(&self) -> bool {
-        match &self.0.setup.bucket {
+        match &self.context.setup.bucket {
             Some(bucket) => self.is_scanned(BUCKET, bucket.address()).await,
             None => true,
         }
@@ -53,7 +61,7 @@ impl Repair {
 
     /// Whether it has those of the object store, and of all origins that answer.
     pub async fn knows_all(&self) -> bool {
-        let setup = &self.0.setup;
+        let setup = &self.context.setup;
         let peers = setup.stores.peers().unwrap_or_default();
         let answering = peers.iter().filter(|peer| peer.health.is_some());
         let mut names: Vec<&str> = answering.map(|peer| peer.name.as_str()).collect();
@@ -67,25 +75,25 @@ impl Repair {
     }
 
     async fn is_scanned(&self, store: &str, address: &str) -> bool {
-        let row = self.0.setup.raft.tables().get::<Scanned>(store).row;
+        let row = self.context.setup.raft.tables().get::<Scanned>(store).row;
         row.is_some() && row == self.scanned(address).await.ok()
     }
 
     pub(super) async fn mark_scanned(&self, store: &str, address: &str) -> Result<(), Status> {
         let scanned = self.scanned(address).await?;
-        let raft = &self.0.setup.raft;
+        let raft = &self.context.setup.raft;
         raft.update(store, |_| Some(scanned.clone())).await
     }
 
     /// A log that is restored from a backup has another name, and lacks later recordings.
     async fn scanned(&self, address: &str) -> Result<Scanned, Status> {
-        let log = self.0.setup.raft.read(ledger::Ledger::name).await?;
+        let log = self.context.setup.raft.read(ledger::Ledger::name).await?;
         Ok(Scanned(format!("{:x} {address}", log.0)))
     }
 
     /// Scans the object store when that is due and this origin leads.
     pub(super) async fn scan_bucket(self) {
-        let setup = &self.0.setup;
+        let setup = &self.context.setup;
         let Some(bucket) = &setup.bucket else {
             return;
         };
@@ -116,13 +124,16 @@ impl Repair {
     }
 
     async fn scan(&self, bucket: &Bucket) -> Result<usize, Status> {
-        catalog::note_start(&self.0.setup.raft).await?;
-        self.bucket_logs(bucket).await?;
+        catalog::note_start(&self.context.setup.raft).await?;
+        self.context.bucket_logs(bucket).await?;
         let (mut scan, mut count) = (Scan::default(), 0);
         while let Some(found) = bucket.scan(&mut scan).await.map_err(bucket_error)? {
             for batch in found.chunks(WRITES) {
                 let take_over = |(key, segments): &(StreamKey, Vec<Segment>)| {
-                    self.drive(Pass::take_over(self.pass_setup(key), segments.clone()))
+                    self.passes.drive(Pass::take_over(
+                        self.passes.pass_setup(key),
+                        segments.clone(),
+                    ))
                 };
                 let passes: Vec<_> = batch.iter().map(take_over).collect();
                 join_all(passes)

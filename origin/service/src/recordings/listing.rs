@@ -64,7 +64,7 @@ impl Service {
             keeps_all: self.recorder.keeps_all(key),
             has_losses: row
                 .as_ref()
-                .is_some_and(|it| self.recorder.repair().has_losses(key, it)),
+                .is_some_and(|it| self.recorder.repair().losses.has_losses(key, it)),
             ..RecordingList::default()
         };
         head.recording = head.recording || !self.until_finished(key).await;
@@ -114,7 +114,7 @@ impl Service {
         let (mut outline, mut oldest) = (own.outline, own.oldest);
         (head.store_is_slow, head.is_indexing) = (own.is_indexing, own.is_indexing);
         let summary = row.and_then(|row| row.catalog.recording.summary());
-        let may_be_stored = summary.is_some() || !self.recorder.repair().knows_bucket().await;
+        let may_be_stored = summary.is_some() || !self.recorder.repair().scans.knows_bucket().await;
         if let Some(bucket) = self.recorder.bucket()
             && (may_be_stored || bucket.may_probe())
         {
@@ -223,7 +223,7 @@ impl Service {
             .filter(|(_, row)| row.summary().is_some());
         all.extend(rows.filter_map(|(name, _)| stream_named(name)));
         if let Some(bucket) = self.recorder.bucket()
-            && !self.recorder.repair().knows_bucket().await
+            && !self.recorder.repair().scans.knows_bucket().await
         {
             all.extend(bucket.streams().await.map_err(refusal)?);
         }
@@ -236,7 +236,7 @@ impl Service {
         let _ = tokio::time::timeout(LOG_TIMEOUT, self.raft.barrier()).await;
         self.raft.tables().enabled().ok_or_else(not_enabled)?;
         let until = Instant::now() + SCAN_TIMEOUT;
-        while !self.recorder.repair().knows_all().await {
+        while !self.recorder.repair().scans.knows_all().await {
             if Instant::now() >= until {
                 return Err(Status::failed_precondition(
                     "the catalog is not complete yet",

@@ -18,7 +18,7 @@
 //! | `days` | divide the work on a long recording |
 //! | `verification` | read files, and compare them with their checksums |
 //!
-//! A new step must be carried out in `origin/recorder/src/repair/steps.rs` and in `cluster-tests/sim/src/durable/origins/steps.rs`.
+//! A new step must be carried out in `origin/recorder/src/repair/passes/steps.rs` and in `cluster-tests/sim/src/durable/origins/steps.rs`.
 
 mod copies;
 mod days;

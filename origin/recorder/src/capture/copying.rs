@@ -1,4 +1,4 @@
-//! Sends new segments to other origins at once. What fails here is left to the [repair](super::repair).
+//! Sends new segments to other origins at once. What fails here is left to the [repair](crate::repair).
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU64;
@@ -18,9 +18,9 @@ use tokio::task::JoinHandle;
 use tokio_stream::wrappers::UnboundedReceiverStream;
 use tracing::debug;
 
-use super::repair::Repair;
-use super::stores::Stores;
-use super::traces::SegmentTrace;
+use crate::capture::traces::SegmentTrace;
+use crate::repair::Repair;
+use crate::store::peers::Stores;
 use origin_config::limits::RECORDINGS_UNWRITTEN;
 
 /// Segments that are copied at a time. Each may wait for another origin's disk.
@@ -30,7 +30,7 @@ const COPIES: usize = 4;
 const COPIED_WITHIN: Duration = Duration::from_secs(3);
 
 /// The queue of segments to copy.
-pub(super) struct Copying {
+pub(crate) struct Copying {
     segments: mpsc::UnboundedSender<Queued>,
     /// The numbers of the segments in the queue.
     queued: watch::Sender<BTreeSet<u64>>,
@@ -50,7 +50,7 @@ struct Queued {
 
 impl Copying {
     /// Must be called in a tokio runtime. The task ends when the queue is dropped and empty.
-    pub(super) fn start(
+    pub(crate) fn start(
         copies: Option<NonZeroU64>,
         stores: Stores,
         repair: Repair,
@@ -78,7 +78,7 @@ impl Copying {
                     repair.check(&key);
                 }
                 uncopied.fetch_sub(finished.segment.bytes, Ordering::Relaxed);
-                repair.copying().fetch_sub(1, Ordering::Relaxed);
+                repair.report.copying().fetch_sub(1, Ordering::Relaxed);
                 queued.send_if_modified(|it| it.remove(&number));
             });
             copied.await;
@@ -87,13 +87,13 @@ impl Copying {
     }
 
     /// Copies a segment soon.
-    pub(super) fn push(&self, key: &StreamKey, finished: Finished, trace: SegmentTrace) {
+    pub(crate) fn push(&self, key: &StreamKey, finished: Finished, trace: SegmentTrace) {
         if self.uncopied.load(Ordering::Relaxed) >= RECORDINGS_UNWRITTEN {
             return self.repair.check(key);
         }
         self.uncopied
             .fetch_add(finished.segment.bytes, Ordering::Relaxed);
-        self.repair.copying().fetch_add(1, Ordering::Relaxed);
+        self.repair.report.copying().fetch_add(1, Ordering::Relaxed);
         let (number, key) = (self.next.fetch_add(1, Ordering::Relaxed), key.clone());
         self.queued.send_if_modified(|it| it.insert(number));
         let _ = self.segments.send(Queued {
@@ -105,7 +105,7 @@ impl Copying {
     }
 
     /// Calls `then` when each segment that is queued now has its copies or is left to the repair, or after [`COPIED_WITHIN`].
-    pub(super) fn after_queued(&self, then: impl FnOnce() + Send + 'static) {
+    pub(crate) fn after_queued(&self, then: impl FnOnce() + Send + 'static) {
         let (later, mut queued) = (self.next.load(Ordering::Relaxed), self.queued.subscribe());
         self.runtime.spawn(node::task::boxed(async move {
             let copied = queued.wait_for(|it| it.first().is_none_or(|first| *first >= later));
@@ -127,7 +127,7 @@ async fn copy(
     let Some(mut peers) = stores.peers() else {
         return false;
     };
-    let leaving = repair.leaving();
+    let leaving = repair.removal.leaving();
     peers.retain(|peer| !leaving.contains(&peer.node.0.get()));
     // The copy of this origin does not count if the origin is about to be removed.
     let own = usize::from(leaving.is_empty());

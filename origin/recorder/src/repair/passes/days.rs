@@ -9,15 +9,16 @@ use recording::repair::{Digest, Pass};
 use recording::{Day, Recording};
 use tonic::Status;
 
-use super::{Repair, fault};
+use super::Passes;
+use crate::repair::context::fault;
 
 /// The usual duration of a segment.
 const SEGMENT_MS: u64 = 6_000;
 
-impl Repair {
+impl Passes {
     /// [`Extent::Outline`] if the folder of this origin or of another one has too many segments for one pass.
     pub(super) async fn extent(&self, key: &StreamKey) -> Extent {
-        let (setup, own) = (&self.0.setup, key.clone());
+        let (setup, own) = (&self.context.setup, key.clone());
         let row = setup.raft.tables().get::<Recording>(&key.to_string()).row;
         let listed_ms = row
             .and_then(|it| it.summary())
@@ -31,7 +32,7 @@ impl Repair {
     }
 
     /// The parts of a recording that each need a pass: all of a short recording, or those days of a long one whose digests are due.
-    pub(super) async fn parts(
+    pub(in crate::repair) async fn parts(
         &self,
         key: &StreamKey,
         is_due: fn(&Digest) -> bool,
@@ -53,7 +54,11 @@ impl Repair {
         is_due: fn(&Digest) -> bool,
     ) -> Result<BTreeSet<Day>, Status> {
         let key = key.clone();
-        let days = self.with_folder(move |it| it.days(&key)).await?.into_iter();
+        let days = self
+            .context
+            .with_folder(move |it| it.days(&key))
+            .await?
+            .into_iter();
         Ok(days
             .filter(|it| is_due(&it.1.digest))
             .map(|it| it.0)
@@ -110,9 +115,9 @@ impl Repair {
         result
     }
 
-    pub(super) async fn count_unverified(&self, key: &StreamKey) -> Result<(), Status> {
+    pub(in crate::repair) async fn count_unverified(&self, key: &StreamKey) -> Result<(), Status> {
         let own = key.clone();
-        let digest = self.with_folder(move |it| it.digest(&own)).await?;
+        let digest = self.context.with_folder(move |it| it.digest(&own)).await?;
         self.handle_event(
             key,
             &Event::Unverified(digest.map_or(0, |it| it.unverified)),
@@ -126,7 +131,7 @@ impl Repair {
         if self.extent(key).await == Extent::All {
             return self.drive(pass()).await.map(drop);
         }
-        self.0.setup.raft.barrier().await?;
+        self.context.setup.raft.barrier().await?;
         let outlined = self
             .drive(Pass::outline(self.pass_setup(key), Work::Tidy))
             .await?;

@@ -18,8 +18,8 @@ use recording::{Content, Entry, Exporter, Format, Segment, Timeline};
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
-use super::ClusterReader;
-use super::notices::{Event, Notices};
+use crate::ClusterReader;
+use crate::export::notices::{Event, Notices};
 use origin_config::Rules;
 
 /// How often it is checked whether a file is complete, in milliseconds of media.
@@ -32,7 +32,7 @@ const NEWS_MAX: usize = 10_000;
 const PUBLISHES_MAX: usize = 10_000;
 
 /// What happens to recordings here.
-pub(super) enum News {
+pub(crate) enum News {
     /// A segment was stored.
     Stored(StreamKey, Segment),
     /// A publish is over.
@@ -41,7 +41,7 @@ pub(super) enum News {
 
 /// The queue of the task.
 #[derive(Clone)]
-pub(super) struct Files {
+pub(crate) struct Files {
     rules: Arc<Rules>,
     news: Option<mpsc::Sender<News>>,
 }
@@ -67,7 +67,7 @@ struct Publish {
 
 impl Files {
     /// Starts the thread, which ends after its queue. There is none if no rule has a folder.
-    pub(super) fn start(
+    pub(crate) fn start(
         rules: Arc<Rules>,
         notes: PathBuf,
         recordings: ClusterReader,
@@ -104,7 +104,7 @@ impl Files {
     }
 
     /// Tells the thread about a stream, if files of it are written.
-    pub(super) fn push(&self, key: &StreamKey, news: impl FnOnce() -> News) {
+    pub(crate) fn push(&self, key: &StreamKey, news: impl FnOnce() -> News) {
         if let Some(queue) = &self.news
             && self.rules.of(key).files.folder.is_some()
             && queue.try_send(news()).is_err()
@@ -333,4 +333,4 @@ fn free(path: &Path, len: u64, began: u64) -> io::Result<Option<PathBuf>> {
 }
 
 /// How long a shutdown waits for files.
-pub(super) const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(15);

@@ -1,10 +1,12 @@
 //! Moves recordings off origins before they are removed from the cluster.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fabric::segments::MOVING;
 use fabric::v1::Evacuated;
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use recording::repair::Pass;
 use recording::repair::pass::Before;
 use recording::repair::schedule::RETRY_AFTER;
@@ -13,9 +15,11 @@ use recording::{Recording, Timeline};
 use tonic::Status;
 use tracing::info;
 
-use super::Repair;
+use super::context::Context;
+use super::digests::Digests;
+use super::passes::Passes;
 use crate::catalog::{self, stream_named};
-use crate::stores::Peer;
+use crate::store::peers::Peer;
 
 /// An origin stops moving its recordings when nobody has asked for so long.
 const LEAVING_FOR: Duration = Duration::from_secs(30);
@@ -34,14 +38,22 @@ pub(super) struct Leaving {
     progress: Evacuated,
 }
 
-impl Repair {
+#[derive(Clone)]
+pub struct Removal {
+    pub(super) context: Arc<Context>,
+    pub(super) passes: Passes,
+    pub(super) digests: Digests,
+    pub(super) attempt: Arc<Mutex<Option<Leaving>>>,
+}
+
+impl Removal {
     /// Refuses to remove origins, given by name or number, while that would lose recordings. Running ones begin to move theirs.
     pub async fn prepare_removal(&self, origins: &[String]) -> Result<(), Status> {
-        let raft = &self.0.setup.raft;
+        let raft = &self.context.setup.raft;
         let (Ok((own, _)), Some(_)) = (raft.running(), raft.tables().enabled()) else {
             return Ok(());
         };
-        let peers = self.0.setup.stores.poll().await.unwrap_or_default();
+        let peers = self.context.setup.stores.poll().await.unwrap_or_default();
         let leaves = |name: &str, node: u64| {
             origins
                 .iter()
@@ -87,7 +99,9 @@ impl Repair {
             }
             tokio::time::sleep(ASK_EVERY).await;
         }
-        if self.0.setup.bucket.is_none() && unable.len() >= self.copies_of(peers.len() + 1) {
+        if self.context.setup.bucket.is_none()
+            && unable.len() >= self.context.copies_of(peers.len() + 1)
+        {
             self.check_without(&unable).await?;
         }
         Ok(())
@@ -95,7 +109,7 @@ impl Repair {
 
     /// Refuses if the catalog lists more than the origins have without these.
     async fn check_without(&self, origins: &[&Peer]) -> Result<(), Status> {
-        let raft = &self.0.setup.raft;
+        let raft = &self.context.setup.raft;
         let tables = raft.tables();
         let rows = tables
             .rows::<Recording>()
@@ -105,7 +119,7 @@ impl Repair {
             let Some(row) = catalog::read(raft, &key).await? else {
                 continue;
             };
-            let mut gathered = self.gather(&key, &row, Before::Nothing).await?;
+            let mut gathered = self.passes.gather(&key, &row, Before::Nothing).await?;
             gathered.leave_out(&Vec::from_iter(origins.iter().map(|it| it.node.0.get())));
             let found_ms = Timeline::of(&row.catalog, gathered.segments()).duration_ms();
             if row
@@ -129,7 +143,7 @@ impl Repair {
     /// This origin is among `nodes`, which leave. Returns how far it has moved its recordings.
     pub fn evacuate(&self, mut nodes: Vec<u64>) -> Evacuated {
         nodes.sort_unstable();
-        let mut state = self.0.leaving.lock();
+        let mut state = self.attempt.lock();
         let is_same = |it: &&mut Leaving| it.nodes == nodes && it.asked.elapsed() < LEAVING_FOR;
         if let Some(leaving) = state.as_mut().filter(is_same) {
             leaving.asked = Instant::now();
@@ -153,7 +167,7 @@ impl Repair {
 
     /// The origins that are about to be removed, if this one is among them. New segments need a copy elsewhere then.
     pub fn leaving(&self) -> Vec<u64> {
-        let state = self.0.leaving.lock();
+        let state = self.attempt.lock();
         let leaving = state.as_ref().filter(|it| it.asked.elapsed() < LEAVING_FOR);
         leaving.map(|it| it.nodes.clone()).unwrap_or_default()
     }
@@ -165,7 +179,7 @@ impl Repair {
                 .move_streams(&nodes, std::mem::replace(&mut depth, Depth::Changed))
                 .await;
             if let Ok((copies, stuck)) = moved {
-                let mut state = self.0.leaving.lock();
+                let mut state = self.attempt.lock();
                 let Some(leaving) = state.as_mut().filter(|it| it.attempt == attempt) else {
                     return;
                 };
@@ -185,15 +199,15 @@ impl Repair {
 
     /// Returns how many segments were copied, and how many were not.
     async fn move_streams(&self, nodes: &[u64], depth: Depth) -> Result<(u64, u64), Status> {
-        let streams: Vec<_> = self.digests(depth).await?.keys().cloned().collect();
+        let streams: Vec<_> = self.digests.digests(depth).await?.keys().cloned().collect();
         let (mut copies, mut stuck) = (0, 0);
         for key in streams {
             if self.leaving() != nodes {
                 return Err(Status::cancelled("the removal was given up"));
             }
-            for part in self.parts(&key, |_| true).await? {
-                let pass = Pass::evacuate(self.pass_setup(&key), nodes.to_vec());
-                let (made, missing) = self.drive(pass.within(part)).await?.copies();
+            for part in self.passes.parts(&key, |_| true).await? {
+                let pass = Pass::evacuate(self.passes.pass_setup(&key), nodes.to_vec());
+                let (made, missing) = self.passes.drive(pass.within(part)).await?.copies();
                 (copies, stuck) = (copies + made, stuck + missing);
             }
         }

@@ -24,7 +24,7 @@ const FAILURES_TRACED: u64 = 8;
 /// The recording of one publish at this origin. Clones are the same, and the last one ends it. Empty if the publish is
 /// not traced.
 #[derive(Clone, Default)]
-pub(super) struct Trace(Option<Arc<Inner>>);
+pub(crate) struct Trace(Option<Arc<Inner>>);
 
 struct Inner {
     key: StreamKey,
@@ -35,14 +35,14 @@ struct Inner {
 }
 
 /// A segment on its way to the disk and to other origins.
-pub(super) struct SegmentTrace {
+pub(crate) struct SegmentTrace {
     recording: Trace,
     phase: Phase,
 }
 
 impl Trace {
     /// The publish with this span is recorded from now on.
-    pub(super) fn begin(key: &StreamKey, epoch: Epoch, publish: Option<SpanPlace>) -> Self {
+    pub(crate) fn begin(key: &StreamKey, epoch: Epoch, publish: Option<SpanPlace>) -> Self {
         let mut phase = Phase::child("record", Kind::Internal, publish);
         describe(&mut phase, key);
         phase.count("selvage.epoch", epoch.0);
@@ -58,7 +58,7 @@ impl Trace {
     }
 
     /// A segment is complete, and waits for the disk.
-    pub(super) fn segment(&self, segment: &Segment) -> SegmentTrace {
+    pub(crate) fn segment(&self, segment: &Segment) -> SegmentTrace {
         let parent = self.0.as_ref().and_then(|inner| {
             inner.bytes.fetch_add(segment.bytes, Ordering::Relaxed);
             let before = inner.segments.fetch_add(1, Ordering::Relaxed);
@@ -70,7 +70,7 @@ impl Trace {
     }
 
     /// The recording lacks something.
-    pub(super) fn fail(&self, kind: &'static str, why: impl std::fmt::Display) {
+    pub(crate) fn fail(&self, kind: &'static str, why: impl std::fmt::Display) {
         if let Some(inner) = &self.0
             && inner.failures.fetch_add(1, Ordering::Relaxed) < FAILURES_TRACED
         {
@@ -84,19 +84,19 @@ impl Trace {
 
 impl SegmentTrace {
     /// The trace of its recording.
-    pub(super) const fn recording(&self) -> &Trace {
+    pub(crate) const fn recording(&self) -> &Trace {
         &self.recording
     }
 
     /// The segment is on the disk, which ends its span.
-    pub(super) fn stored(&mut self, segment: &Segment) {
+    pub(crate) fn stored(&mut self, segment: &Segment) {
         self.phase.show("selvage.file", segment);
         self.phase.count("selvage.bytes", segment.bytes);
         self.phase.end_in_place();
     }
 
     /// The span of a copy to another origin.
-    pub(super) fn copy(&self, origin: &str) -> Phase {
+    pub(crate) fn copy(&self, origin: &str) -> Phase {
         let mut phase = Phase::child("record.copy", Kind::Client, self.phase.place());
         phase.show("selvage.origin", origin);
         phase

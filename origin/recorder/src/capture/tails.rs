@@ -10,17 +10,17 @@ use model::{Position, RecordMode, Sequenced};
 use recording::{Finished, Session, Writer};
 use tracing::info;
 
-use super::Recorder;
-use super::catalog::Note;
+use crate::Recorder;
+use crate::catalog::Note;
 use hub::Hub;
 use hub::stream::{LinkId, OnLink};
 
 /// An edge's request to confirm or to store the end of a publish.
-pub(super) struct Tail {
-    pub(super) of: TailOf,
-    pub(super) by: OnLink,
+pub(crate) struct Tail {
+    pub(crate) of: TailOf,
+    pub(crate) by: OnLink,
     /// `None` if the edge only asks whether the tail is stored.
-    pub(super) segments: Option<Vec<Finished>>,
+    pub(crate) segments: Option<Vec<Finished>>,
 }
 
 impl Recorder {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use problems::{Code, Inspection, Subject};
 
-use super::{ClusterReader, Shared};
+use crate::{ClusterReader, Shared};
 
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -14,7 +14,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 const LISTINGS: usize = 8;
 
 impl Shared {
-    pub(super) async fn check_gaps(self: Arc<Self>, origins: ClusterReader) {
+    pub(crate) async fn check_gaps(self: Arc<Self>, origins: ClusterReader) {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
             let due = self.gaps.lock().due(Instant::now());
@@ -27,7 +27,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn inspect_gaps(&self, inspection: &mut Inspection) {
+    pub(crate) fn inspect_gaps(&self, inspection: &mut Inspection) {
         let mut gaps = self.gaps.lock();
         for (key, missing_ms) in gaps.found(inspection.settings.remember, Instant::now()) {
             let seconds = missing_ms.div_ceil(1_000);

@@ -12,7 +12,7 @@ use problems::{Code, Happening, Inspection, Subject, Tracing};
 use recording::Segment;
 
 /// What the recorder knows of streams that it does not record, or has recorded.
-pub(super) struct Outcomes {
+pub(crate) struct Outcomes {
     problems: Problems,
     /// Streams that should be recorded and have no subscription, with the code and the cause.
     unrecorded: Mutex<BTreeMap<StreamKey, (Code, String)>>,
@@ -27,7 +27,7 @@ const TURNED_OFF: &str =
     "Recording was turned off for this name, by selvage record stop, the console or a script.";
 
 impl Outcomes {
-    pub(super) fn new(problems: Problems) -> Self {
+    pub(crate) fn new(problems: Problems) -> Self {
         Self {
             problems,
             unrecorded: Mutex::default(),
@@ -36,14 +36,14 @@ impl Outcomes {
     }
 
     /// A rule or the publisher wants the stream recorded, but a command says otherwise.
-    pub(super) fn turned_off(&self, key: &StreamKey) {
+    pub(crate) fn turned_off(&self, key: &StreamKey) {
         self.unrecorded
             .lock()
             .insert(key.clone(), (Code::RecordingOff, TURNED_OFF.to_owned()));
     }
 
     /// The recorder cannot subscribe to the stream.
-    pub(super) fn refused(&self, key: &StreamKey, why: &str) {
+    pub(crate) fn refused(&self, key: &StreamKey, why: &str) {
         let cause = format!("The recorder cannot read the stream: {why}.");
         self.unrecorded
             .lock()
@@ -51,12 +51,12 @@ impl Outcomes {
     }
 
     /// Forgets why an earlier publish of the stream was not recorded.
-    pub(super) fn reconsider(&self, key: &StreamKey) {
+    pub(crate) fn reconsider(&self, key: &StreamKey) {
         self.unrecorded.lock().remove(key);
     }
 
     /// A segment is on the disk. The first one of a publish begins its recording. Returns the frame after the previous segment.
-    pub(super) fn stored(&self, key: &StreamKey, segment: &Segment) -> Option<u64> {
+    pub(crate) fn stored(&self, key: &StreamKey, segment: &Segment) -> Option<u64> {
         let (mut begun, epoch) = (self.begun.lock(), segment.epoch);
         let previous = begun.insert((key.clone(), epoch), (Instant::now(), segment.next));
         if previous.is_none() {
@@ -71,7 +71,7 @@ impl Outcomes {
     }
 
     /// All segments of a publish are written.
-    pub(super) fn ended(&self, key: &StreamKey, epoch: Epoch) {
+    pub(crate) fn ended(&self, key: &StreamKey, epoch: Epoch) {
         if self.begun.lock().remove(&(key.clone(), epoch)).is_some() {
             let (stream, epoch) = (key.path(), epoch.0);
             self.problems.record(
@@ -82,7 +82,7 @@ impl Outcomes {
     }
 
     /// Reports the streams without a subscription that `is_published` still finds at this origin.
-    pub(super) fn inspect(
+    pub(crate) fn inspect(
         &self,
         is_published: impl Fn(&StreamKey) -> bool,
         inspection: &mut Inspection,
@@ -99,16 +99,16 @@ impl Outcomes {
 
 /// What the recorder counts of one stream.
 #[derive(Default)]
-pub(super) struct Counts {
+pub(crate) struct Counts {
     /// See [`Progress::handled`].
-    pub(super) handled: u64,
+    pub(crate) handled: u64,
     /// See [`Progress::failure`].
-    pub(super) failure: Option<String>,
+    pub(crate) failure: Option<String>,
     watch: problems::recording::Watch,
 }
 
 impl Counts {
-    pub(super) fn inspect(
+    pub(crate) fn inspect(
         &mut self,
         key: &StreamKey,
         reads: u64,
@@ -130,10 +130,10 @@ const SLOW_LISTING: Duration = Duration::from_secs(1);
 
 /// The stream whose folder was last listed slowly, with the time and the duration of that listing. Clones are the same.
 #[derive(Clone, Default)]
-pub(super) struct SlowListing(Arc<Mutex<Option<(StreamKey, Instant, Duration)>>>);
+pub(crate) struct SlowListing(Arc<Mutex<Option<(StreamKey, Instant, Duration)>>>);
 
 impl SlowListing {
-    pub(super) fn note(&self, key: &StreamKey, took: Duration) {
+    pub(crate) fn note(&self, key: &StreamKey, took: Duration) {
         let mut last = self.0.lock();
         if took >= SLOW_LISTING {
             *last = Some((key.clone(), Instant::now(), took));
@@ -142,7 +142,7 @@ impl SlowListing {
         }
     }
 
-    pub(super) fn inspect(&self, inspection: &mut Inspection) {
+    pub(crate) fn inspect(&self, inspection: &mut Inspection) {
         let last = self.0.lock().clone();
         if let Some((key, _, took)) =
             last.filter(|(_, at, _)| at.elapsed() < inspection.settings.remember)

@@ -24,15 +24,15 @@ use recording::Segment;
 use recording::packed::List;
 
 pub use self::client::Retries;
-pub(super) use self::index::may_be_indexed;
+pub(crate) use self::index::may_be_indexed;
 use self::listing::Listing;
 pub use self::listing::Problem;
-pub(super) use self::proof::{Logs, Proof};
-use super::catalog::stream_named;
+pub(crate) use self::proof::{Logs, Proof};
+use crate::catalog::stream_named;
 use origin_config::parse_store;
 
 /// A refresh lists segments that began up to this long before the newest known one, in milliseconds.
-pub(super) const LATE_MS: u64 = 60_000;
+pub(crate) const LATE_MS: u64 = 60_000;
 
 /// How often a name that the catalog lacks may be looked up in the store.
 const PROBE_EVERY: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ pub enum Age {
 
 /// How far a listing of the whole store has come.
 #[derive(Default)]
-pub(super) struct Scan {
+pub(crate) struct Scan {
     token: Option<String>,
     is_over: bool,
     /// The folders that may have more segments.
@@ -107,7 +107,7 @@ impl Bucket {
         self.folder(&key.to_string()).join(segment.to_string())
     }
 
-    pub(super) fn address(&self) -> &str {
+    pub(crate) fn address(&self) -> &str {
         &self.address
     }
 
@@ -187,7 +187,7 @@ impl Bucket {
     }
 
     /// Lists the next page of the whole store. Returns the recordings that are complete with it; `None` after the last.
-    pub(super) async fn scan(
+    pub(crate) async fn scan(
         &self,
         scan: &mut Scan,
     ) -> io::Result<Option<Vec<(StreamKey, Vec<Segment>)>>> {
@@ -245,7 +245,7 @@ impl Bucket {
     }
 
     /// Uploads a segment.
-    pub(super) async fn put(
+    pub(crate) async fn put(
         &self,
         key: &StreamKey,
         segment: Segment,
@@ -299,7 +299,7 @@ fn segments(objects: &[Path]) -> Vec<Segment> {
 }
 
 /// An error of the object store, in one line.
-pub(super) fn plain(error: Error) -> io::Error {
+pub(crate) fn plain(error: Error) -> io::Error {
     if matches!(error, Error::NotFound { .. }) {
         return io::ErrorKind::NotFound.into();
     }

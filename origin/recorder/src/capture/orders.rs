@@ -14,26 +14,26 @@ use settings::channel::Channel;
 use settings::record::{self, Command};
 use tonic::Status;
 
-use super::catalog::stream_named;
+use crate::catalog::stream_named;
 use origin_raft::RaftHandle;
 
 /// Commands in one message.
 const COMMANDS_MAX: usize = 1_000;
 
 /// All commands.
-pub(super) struct Orders {
+pub(crate) struct Orders {
     raft: RaftHandle,
     path: PathBuf,
     /// Those of the file, until the table has them.
     filed: Mutex<BTreeMap<StreamKey, Command>>,
     /// The recorder holds this lock while it follows a command. A command arrives by a call and through the Raft log at the same
     /// time, and a second start would cut off the frames that the first start has kept.
-    pub(super) following: Mutex<()>,
+    pub(crate) following: Mutex<()>,
 }
 
 impl Orders {
     /// The file need not exist.
-    pub(super) fn open(raft: RaftHandle, path: PathBuf) -> io::Result<Self> {
+    pub(crate) fn open(raft: RaftHandle, path: PathBuf) -> io::Result<Self> {
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             text => text?,
@@ -48,28 +48,28 @@ impl Orders {
     }
 
     /// Whether a stream is recorded, if there is a command about it.
-    pub(super) fn about(&self, key: &StreamKey) -> Option<bool> {
+    pub(crate) fn about(&self, key: &StreamKey) -> Option<bool> {
         self.newest(key).map(|order| order.is_on)
     }
 
     /// The command that applies to a stream.
-    pub(super) fn newest(&self, key: &StreamKey) -> Option<Command> {
+    pub(crate) fn newest(&self, key: &StreamKey) -> Option<Command> {
         let filed = self.filed.lock().get(key).copied();
         record::of(&self.raft.tables(), key).max(filed)
     }
 
     /// Whether a stream has a channel. Not recording is an ordinary setting there, and no problem.
-    pub(super) fn has_channel(&self, key: &StreamKey) -> bool {
+    pub(crate) fn has_channel(&self, key: &StreamKey) -> bool {
         Channel::of(&self.raft.tables(), key).is_some()
     }
 
     /// Whether a stream is a published rendition of a channel, and so is not recorded.
-    pub(super) fn is_rendition(&self, key: &StreamKey) -> bool {
+    pub(crate) fn is_rendition(&self, key: &StreamKey) -> bool {
         settings::rendition::source(&self.raft.tables(), key).is_some()
     }
 
     /// Stores commands that are newer than the known ones.
-    pub(super) async fn merge(&self, commands: &[(StreamKey, Command)]) -> Result<(), Status> {
+    pub(crate) async fn merge(&self, commands: &[(StreamKey, Command)]) -> Result<(), Status> {
         let merge = |draft: &mut settings::Draft<'_>| {
             for (key, command) in commands {
                 record::merge(draft, key, *command);
@@ -80,7 +80,7 @@ impl Orders {
     }
 
     /// Moves the commands of the file into the table, if the cluster has tables.
-    pub(super) async fn migrate(&self) -> Result<(), Status> {
+    pub(crate) async fn migrate(&self) -> Result<(), Status> {
         let filed: Vec<_> = self.filed.lock().clone().into_iter().collect();
         if filed.is_empty() || self.raft.tables().enabled().is_none() {
             return Ok(());

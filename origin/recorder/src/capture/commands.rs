@@ -1,4 +1,4 @@
-//! Starts and stops recordings as the [commands](super::orders) of operators and scripts, and the rows of broadcasts, say.
+//! Starts and stops recordings as the [commands](crate::capture::orders) of operators and scripts, and the rows of broadcasts, say.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use settings::record::Command;
 use tonic::Status;
 use tracing::info;
 
-use super::catalog::Note;
-use super::{Recorder, stream_named};
+use crate::catalog::Note;
+use crate::{Recorder, stream_named};
 use hub::Hub;
 use hub::stream::OnLink;
 use origin_raft::{RaftHandle, Update};
@@ -86,7 +86,7 @@ impl Recorder {
         }
     }
 
-    pub(super) fn is_fallback(&self, key: &StreamKey, epoch: Epoch) -> bool {
+    pub(crate) fn is_fallback(&self, key: &StreamKey, epoch: Epoch) -> bool {
         self.shared.fallbacks.lock().get(key) == Some(&epoch)
     }
 
@@ -147,7 +147,7 @@ impl Recorder {
     }
 
     /// Follows the commands and broadcasts that any origin has stored.
-    pub(super) async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
+    pub(crate) async fn follow_orders(self, hub: Arc<Hub>, raft: RaftHandle) {
         let (hub, raft) = (&*hub, &raft);
         let mut updates = raft.updates();
         let mut update = Update::All;
@@ -197,7 +197,7 @@ impl Recorder {
     }
 
     /// How a publish is recorded whose client has asked for `wanted`; `None` if it is not recorded.
-    pub(super) fn mode_for(
+    pub(crate) fn mode_for(
         &self,
         key: &StreamKey,
         wanted: Option<RecordMode>,
@@ -213,7 +213,7 @@ impl Recorder {
     }
 
     /// A stream key must not erase a channel's earlier broadcasts, so a channel appends.
-    pub(super) fn allowed_mode(&self, key: &StreamKey, wanted: RecordMode) -> RecordMode {
+    pub(crate) fn allowed_mode(&self, key: &StreamKey, wanted: RecordMode) -> RecordMode {
         match wanted == RecordMode::Replace && self.shared.orders.has_channel(key) {
             true => RecordMode::Append,
             false => wanted,

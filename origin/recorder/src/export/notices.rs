@@ -15,7 +15,7 @@ use serde_json::json;
 use tokio::sync::{Semaphore, mpsc};
 use tracing::warn;
 
-use super::ClusterReader;
+use crate::ClusterReader;
 
 /// Notices that wait to be taken. Others are dropped.
 const NOTICES_MAX: usize = 10_000;
@@ -28,7 +28,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What happens to the recording of a publish.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Event {
+pub(crate) enum Event {
     /// This origin records it from now on.
     Begin,
     /// Everything is stored.
@@ -39,10 +39,10 @@ pub(super) enum Event {
 
 /// The queue of notices.
 #[derive(Clone)]
-pub(super) struct Notices(Option<mpsc::Sender<(StreamKey, Epoch, Event)>>);
+pub(crate) struct Notices(Option<mpsc::Sender<(StreamKey, Epoch, Event)>>);
 
 /// Sends notices until the queue is dropped.
-pub(super) struct Sending(Option<tokio::task::JoinHandle<()>>);
+pub(crate) struct Sending(Option<tokio::task::JoinHandle<()>>);
 
 /// The server.
 struct Server {
@@ -53,7 +53,7 @@ struct Server {
 
 impl Notices {
     /// Must be called in a tokio runtime. Without an address there are no notices.
-    pub(super) fn start(
+    pub(crate) fn start(
         address: Option<Secret>,
         recordings: ClusterReader,
     ) -> Result<(Self, Sending), Failure> {
@@ -78,7 +78,7 @@ impl Notices {
         Ok((Self(Some(notices)), Sending(Some(task))))
     }
 
-    pub(super) fn push(&self, key: &StreamKey, epoch: Epoch, event: Event) {
+    pub(crate) fn push(&self, key: &StreamKey, epoch: Epoch, event: Event) {
         if let Some(notices) = &self.0
             && notices.try_send((key.clone(), epoch, event)).is_err()
         {
@@ -89,7 +89,7 @@ impl Notices {
 
 impl Sending {
     /// Resolves when all notices are taken. All handles of the queue must be dropped.
-    pub(super) async fn finish(self) {
+    pub(crate) async fn finish(self) {
         if let Some(task) = self.0 {
             let _ = task.await;
         }

@@ -13,9 +13,9 @@ use recording::seal::{Provenance, Seal};
 use recording::{Ends, Finished};
 use tracing::{info, warn};
 
-use super::folder::{Folder, Vouched};
-use super::tails::Tail;
-use super::traces::{SegmentTrace, Trace};
+use crate::capture::tails::Tail;
+use crate::capture::traces::{SegmentTrace, Trace};
+use crate::store::folder::{Folder, Vouched};
 use hub::stream::OnLink;
 use origin_config::limits::RECORDINGS_UNWRITTEN;
 
@@ -24,7 +24,7 @@ use origin_config::limits::RECORDINGS_UNWRITTEN;
 pub(crate) const TIDY_AFTER: Duration = Duration::from_secs(60);
 
 /// What the thread does, in order.
-pub(super) enum Work {
+pub(crate) enum Work {
     /// Writes a segment.
     Segment(StreamKey, Finished, Ending, SegmentTrace),
     /// Reports that a publish has ended at this position, after its last segment.
@@ -35,7 +35,7 @@ pub(super) enum Work {
 
 /// Why a segment ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Ending {
+pub(crate) enum Ending {
     /// The next one begins.
     Boundary,
     /// This origin has no more frames. Another origin may store a longer one.
@@ -44,7 +44,7 @@ pub(super) enum Ending {
 
 /// The queue of the thread.
 #[derive(Clone)]
-pub(super) struct Storing {
+pub(crate) struct Storing {
     works: mpsc::Sender<Work>,
     backlog: Arc<Backlog>,
 }
@@ -67,7 +67,7 @@ impl Backlog {
 }
 
 /// What the thread tells others.
-pub(super) trait Told: Send {
+pub(crate) trait Told: Send {
     /// A segment is stored, or cannot be.
     fn handled(&self, key: &StreamKey);
     /// A segment is stored.
@@ -82,7 +82,7 @@ pub(super) trait Told: Send {
 
 impl Storing {
     /// Starts the thread. It ends when all handles are dropped and everything is written.
-    pub(super) fn start(
+    pub(crate) fn start(
         folder: Folder,
         keep_free: u64,
         told: impl Told + 'static,
@@ -103,17 +103,17 @@ impl Storing {
     }
 
     /// Whether more may be queued. Otherwise streams keep their frames, as long as they can.
-    pub(super) fn has_room(&self) -> bool {
+    pub(crate) fn has_room(&self) -> bool {
         self.backlog.unwritten.load(Ordering::Relaxed) < RECORDINGS_UNWRITTEN
     }
 
     /// A stream could not keep its frames for as long as the disk needed. Returns whether it is the first one since the disk was
     /// fast enough.
-    pub(super) fn note_lost(&self) -> bool {
+    pub(crate) fn note_lost(&self) -> bool {
         !self.backlog.has_lost.swap(true, Ordering::Relaxed)
     }
 
-    pub(super) fn push(&self, work: Work) {
+    pub(crate) fn push(&self, work: Work) {
         let bytes = match &work {
             Work::Segment(_, finished, ..) => finished.segment.bytes,
             Work::Tail(tail) => tail

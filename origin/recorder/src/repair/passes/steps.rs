@@ -17,18 +17,19 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tonic::Status;
 use tracing::debug;
 
-use super::{Repair, bucket_error, no_member};
-use crate::bucket::{Age, Bucket, Logs, Proof};
+use super::Passes;
 use crate::catalog;
-use crate::folder::{Folder, Vouched};
-use crate::stores::Peer;
+use crate::repair::context::{bucket_error, no_member};
+use crate::store::bucket::{Age, Bucket, Logs, Proof};
+use crate::store::folder::{Folder, Vouched};
+use crate::store::peers::Peer;
 
 /// Shorter pauses add up, because a timer rounds each one up to a millisecond.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 
 /// What later steps of a pass need from earlier ones.
 pub(super) struct Steps<'a> {
-    repair: &'a Repair,
+    passes: &'a Passes,
     key: StreamKey,
     /// The present extent of the pass.
     pub(super) extent: Extent,
@@ -47,9 +48,9 @@ pub(super) struct Steps<'a> {
 }
 
 impl<'a> Steps<'a> {
-    pub(super) fn new(repair: &'a Repair, key: StreamKey, extent: Extent) -> Self {
+    pub(super) fn new(passes: &'a Passes, key: StreamKey, extent: Extent) -> Self {
         Self {
-            repair,
+            passes,
             key,
             extent,
             folds: Folds::new(),
@@ -68,7 +69,7 @@ impl<'a> Steps<'a> {
         step: Step,
         row: &Recording,
     ) -> Result<Answer, Status> {
-        let (setup, key) = (&self.repair.0.setup, &self.key);
+        let (setup, key) = (&self.passes.context.setup, &self.key);
         let (done, walls) = (|()| Answer::Done, self.extent.walls());
         match step {
             Step::Barrier => setup.raft.barrier().await.map(done),
@@ -76,7 +77,11 @@ impl<'a> Steps<'a> {
                 catalog::read(&setup.raft, key).await?.map(Into::into),
             )),
             Step::WriteRow { version, recording } => {
-                let is_written = self.repair.write_row(key, version, recording).await?;
+                let is_written = self
+                    .passes
+                    .losses
+                    .write_row(key, version, recording)
+                    .await?;
                 Ok(if is_written {
                     Answer::Done
                 } else {
@@ -85,7 +90,7 @@ impl<'a> Steps<'a> {
             }
             Step::ReadMembers => {
                 self.peers = setup.stores.peers().ok_or_else(no_member)?;
-                Ok(Answer::Members(self.repair.members(&self.peers)))
+                Ok(Answer::Members(self.passes.context.members(&self.peers)))
             }
             Step::ListFolders(before) => self.list_folders(before).await,
             Step::TidyOthers => {
@@ -143,7 +148,7 @@ impl<'a> Steps<'a> {
                 Ok(Answer::Done)
             }
             Step::ReadNeighbours => {
-                self.logs = self.repair.bucket_logs(self.bucket()?).await?;
+                self.logs = self.passes.context.bucket_logs(self.bucket()?).await?;
                 Ok(Answer::Neighbours(self.logs.neighbours.clone()))
             }
             Step::ReadEvidence(Place::Folder, segments) => self
@@ -196,7 +201,7 @@ impl<'a> Steps<'a> {
             peer.inventory(&self.key, before, self.extent).await.ok()
         };
         let others = join_all(self.peers.iter().map(list));
-        let own = self.repair.inventory(&self.key, before, self.extent);
+        let own = self.passes.inventory(&self.key, before, self.extent);
         let (others, own) = tokio::join!(others, own);
         let (own, mut folds) = own?;
         let mut without_folds = |(inventory, mut more): (_, Folds)| {
@@ -222,7 +227,7 @@ impl<'a> Steps<'a> {
                 sealed.map_err(bucket_error)?
             }
         };
-        let own = self.repair.0.setup.folder.log();
+        let own = self.passes.context.setup.folder.log();
         Ok(Answer::Owner(Owner::of(sealed, own, &[])))
     }
 
@@ -230,7 +235,7 @@ impl<'a> Steps<'a> {
     async fn fetch(&self, held: Held, from: &Peer) -> Result<(), Status> {
         let (key, segment) = (self.key.clone(), held.segment);
         let file = from.read(&key, &segment).await?;
-        let stored = self.repair.0.setup.folder.in_thread(move |folder| {
+        let stored = self.passes.context.setup.folder.in_thread(move |folder| {
             let checksum = seal::verify(&segment, &file, || folder.checksum(&key, &segment));
             let vouched = Vouched {
                 checksum: checksum.map_err(io::Error::other)?,
@@ -246,7 +251,7 @@ impl<'a> Steps<'a> {
 
     /// A file that is gone is no fault of the folder: it may just have been removed.
     async fn read_file(&self, segment: Segment) -> Result<Option<Bytes>, Status> {
-        let (folder, key) = (&self.repair.0.setup.folder, self.key.clone());
+        let (folder, key) = (&self.passes.context.setup.folder, self.key.clone());
         match folder.in_thread(move |it| it.read(&key, &segment)).await {
             Ok(file) => Ok(Some(file.into())),
             Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(None),
@@ -272,7 +277,7 @@ impl<'a> Steps<'a> {
                 .in_folder(move |it, key| it.discard(key, &segments))
                 .await;
         }
-        let removed = match self.repair.0.setup.settings.keep_trash.is_zero() {
+        let removed = match self.passes.context.setup.settings.keep_trash.is_zero() {
             true => self.bucket()?.remove(&self.key, &segments).await,
             false => self.bucket()?.discard(&self.key, &segments).await,
         };
@@ -306,11 +311,14 @@ impl<'a> Steps<'a> {
         act: impl FnOnce(&Folder, &StreamKey) -> io::Result<T> + Send + 'static,
     ) -> Result<T, Status> {
         let key = self.key.clone();
-        self.repair.with_folder(move |it| act(it, &key)).await
+        self.passes
+            .context
+            .with_folder(move |it| act(it, &key))
+            .await
     }
 
     fn bucket(&self) -> Result<&'a Arc<Bucket>, Status> {
-        (self.repair.0.setup.bucket.as_ref()).ok_or_else(|| unknown("object store"))
+        (self.passes.context.setup.bucket.as_ref()).ok_or_else(|| unknown("object store"))
     }
 
     fn peer(&self, node: u64) -> Result<&Peer, Status> {
@@ -321,7 +329,7 @@ impl<'a> Steps<'a> {
     }
 
     fn bucket_mutex(&self) -> Arc<Mutex<()>> {
-        let mut all = self.repair.0.bucket_locks.lock();
+        let mut all = self.passes.bucket_locks.lock();
         all.retain(|_, it| it.strong_count() > 0);
         let shared = all
             .get(&self.key)

@@ -1,4 +1,4 @@
-//! Deletes one session of a recording.
+//! Deletes one broadcast of a recording.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use recording::{Segment, Timeline};
 use settings::Draft;
 use tracing::info;
 
-use super::Repair;
+use super::Edits;
 use crate::catalog::{self, Row};
 use origin_raft::not_enabled;
 
@@ -23,17 +23,17 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(6);
 /// How long it waits for them to remove the session. The log makes it final.
 const REMOVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Repair {
+impl Edits {
     /// Deletes a session in the log, and then in the stores that answer. `is_recorded` says whether the stream is being
     /// recorded. Returns how many segments the session had.
-    pub async fn delete_session(
+    pub async fn delete_broadcast(
         &self,
         key: &StreamKey,
         id: Epoch,
         is_recorded: bool,
         gap_ms: u64,
     ) -> Result<u64, Error> {
-        let (raft, stores) = (&self.0.setup.raft, &self.0.setup.stores);
+        let (raft, stores) = (&self.context.setup.raft, &self.context.setup.stores);
         raft.until_enabled().await?;
         raft.barrier().await?;
         let before = catalog::read(raft, key).await?.ok_or_else(not_enabled)?;
@@ -42,8 +42,11 @@ impl Repair {
             // It may have returned a moment ago.
             stores.poll().await;
         }
-        let gathered =
-            tokio::time::timeout(LIST_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
+        let gathered = tokio::time::timeout(
+            LIST_TIMEOUT,
+            self.passes.gather(key, &before, Before::Claim),
+        )
+        .await;
         let gathered = gathered.map_err(|_| incomplete())??;
         gathered.uploaded.as_ref().ok_or_else(incomplete)?;
         let is_all = gathered.has_all_folders();
@@ -51,8 +54,10 @@ impl Repair {
 
         // The row must know what this session has replaced, or that would return.
         catalog::note_start(raft).await?;
-        let row = self.update_row(key, &before, &gathered).await?;
-        self.claim_uploaded(key, &row.catalog, &gathered).await?;
+        let row = self.passes.update_row(key, &before, &gathered).await?;
+        self.passes
+            .claim_uploaded(key, &row.catalog, &gathered)
+            .await?;
         let timeline = gathered.outline().timeline(&row.catalog);
         let grouping = Grouping {
             decisions: row.catalog.decisions.clone(),
@@ -84,9 +89,9 @@ impl Repair {
         let segments = session.timeline().segments();
         info!(stream = %key, broadcast = session.id().0, segments, "a broadcast is deleted");
         // The row may lack segments that were stored since the stores were listed.
-        self.check(key);
+        self.context.check(key);
         let (this, key) = (self.clone(), key.clone());
-        let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
+        let removing = node::task::spawn(async move { this.passes.remove_everywhere(&key).await });
         let _ = tokio::time::timeout(REMOVE_TIMEOUT, removing).await;
         Ok(segments)
     }

@@ -20,8 +20,8 @@ use settings::{Draft, stage};
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info};
 
-use super::catalog::WRITES;
-use super::{Folder, Repair};
+use crate::catalog::WRITES;
+use crate::{Folder, Repair};
 use hub::Hub;
 use hub::stream::{OnLink, PublishEnd};
 use origin_raft::{Leadership, RaftHandle};
@@ -99,7 +99,7 @@ impl Publish {
 }
 
 impl Broadcasts {
-    pub(super) fn new(raft: RaftHandle, hub: Arc<Hub>, folder: Folder, gap_ms: u64) -> Self {
+    pub(crate) fn new(raft: RaftHandle, hub: Arc<Hub>, folder: Folder, gap_ms: u64) -> Self {
         Self {
             raft,
             hub,
@@ -125,7 +125,7 @@ impl Broadcasts {
     }
 
     /// This origin carries a publish from now on.
-    pub(super) fn note_publish(&self, key: &StreamKey, by: OnLink, seen: Observation) {
+    pub(crate) fn note_publish(&self, key: &StreamKey, by: OnLink, seen: Observation) {
         if key.is_rendition() {
             return;
         }
@@ -175,12 +175,12 @@ impl Broadcasts {
     }
 
     /// A publish is recorded, so its broadcast needs a row also without a channel.
-    pub(super) fn note_recorded(&self, key: &StreamKey, epoch: Epoch) {
+    pub(crate) fn note_recorded(&self, key: &StreamKey, epoch: Epoch) {
         self.change_seen(key, epoch, |it| it.is_recorded = true);
     }
 
     /// A command from `command_ms` starts the recording of a running publish. Earlier frames were not meant to be recorded.
-    pub(super) fn note_started(
+    pub(crate) fn note_started(
         &self,
         key: &StreamKey,
         epoch: Epoch,
@@ -199,7 +199,7 @@ impl Broadcasts {
     }
 
     /// A channel or a broadcast has changed: of one stream, or of any.
-    pub(super) fn reconsider(&self, key: Option<&StreamKey>) {
+    pub(crate) fn reconsider(&self, key: Option<&StreamKey>) {
         match key {
             Some(key) => self.change(key, |all| {
                 for publish in all.iter_mut().filter(|it| it.is_running()) {
@@ -225,7 +225,7 @@ impl Broadcasts {
     }
 
     /// Whether an operator has stopped the recording of the publish's broadcast.
-    pub(super) fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
+    pub(crate) fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
         let tables = self.raft.tables();
         let command_ms = || settings::record::time_of(&tables, key);
         broadcast::newest(&tables, key).is_some()
@@ -233,7 +233,7 @@ impl Broadcasts {
     }
 
     /// Whether the frames that an encoder has delivered on standby, between these two epochs, belong into the recording.
-    pub(super) fn lacks_standby(&self, key: &StreamKey, epoch: Epoch, resumed_in: Epoch) -> bool {
+    pub(crate) fn lacks_standby(&self, key: &StreamKey, epoch: Epoch, resumed_in: Epoch) -> bool {
         broadcast::newest(&self.raft.tables(), key).is_some_and(|it| {
             it.ending(self.folder.log(), now_ms()).is_none()
                 && it.had_no_encoder_between(epoch, resumed_in)
@@ -241,7 +241,7 @@ impl Broadcasts {
     }
 
     /// The first frame of a publish that may be recorded.
-    pub(super) fn recorded_from(&self, key: &StreamKey, epoch: Epoch) -> u64 {
+    pub(crate) fn recorded_from(&self, key: &StreamKey, epoch: Epoch) -> u64 {
         let stored = self.current(key, epoch).and_then(|it| it.recorded_from);
         let stored = stored.filter(|it| it.epoch == epoch).map(|it| it.seq);
         let seen = self.pending(key).into_iter().find(|it| it.epoch == epoch);
@@ -250,12 +250,12 @@ impl Broadcasts {
     }
 
     /// See [`recording::Writer::set_border`].
-    pub(super) fn border(&self, key: &StreamKey, epoch: Epoch) -> u64 {
+    pub(crate) fn border(&self, key: &StreamKey, epoch: Epoch) -> u64 {
         broadcast::newest(&self.raft.tables(), key).map_or(0, |it| it.first_frame_in(epoch))
     }
 
     /// A new segment with its label.
-    pub(super) fn labelled(&self, key: &StreamKey, segment: Segment) -> Segment {
+    pub(crate) fn labelled(&self, key: &StreamKey, segment: Segment) -> Segment {
         let is_current = self.hub.has_applied(key, segment.epoch);
         let (tables, pending) = (self.raft.tables(), self.pending(key));
         let label =
@@ -268,7 +268,7 @@ impl Broadcasts {
     }
 
     /// Stores the observations until the origin ends.
-    pub(super) async fn store_for_ever(&self, repair: &Repair) {
+    pub(crate) async fn store_for_ever(&self, repair: &Repair) {
         let mut steps = Steps::default();
         loop {
             let is_idle = self.carried.lock().is_empty();
@@ -279,7 +279,7 @@ impl Broadcasts {
             if steps.take_ms() != 0 {
                 self.reconsider(None);
             }
-            let has_log = self.folder.log() != 0 || repair.learn_log().await.is_ok();
+            let has_log = self.folder.log() != 0 || repair.context.learn_log().await.is_ok();
             let due = self.review(has_log && self.raft.is_migrated());
             let writes =
                 Vec::from_iter(due.into_iter().map(|it| node::task::boxed(self.store(it))));
@@ -290,7 +290,7 @@ impl Broadcasts {
     }
 
     /// Removes old rows while this origin is the leader.
-    pub(super) async fn prune_for_ever(&self, lead: watch::Receiver<Leadership>) {
+    pub(crate) async fn prune_for_ever(&self, lead: watch::Receiver<Leadership>) {
         loop {
             tokio::time::sleep(PRUNE_EVERY).await;
             let mut has_more = lead.borrow().here;
@@ -302,7 +302,7 @@ impl Broadcasts {
     }
 
     /// Returns channels with a manual start to their rehearsal, while this origin is the leader.
-    pub(super) async fn rehearse_for_ever(&self, lead: watch::Receiver<Leadership>) {
+    pub(crate) async fn rehearse_for_ever(&self, lead: watch::Receiver<Leadership>) {
         let (mut awaiting, mut listed_at) = (Vec::new(), None);
         loop {
             tokio::time::sleep(REVIEW_EVERY).await;

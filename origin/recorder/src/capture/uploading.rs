@@ -16,10 +16,10 @@ use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use super::bucket::{Age, Bucket, LATE_MS, may_be_indexed};
-use super::catalog::{self, Row};
-use super::folder::Folder;
-use super::repair::Repair;
+use crate::catalog::{self, Row};
+use crate::repair::Repair;
+use crate::store::bucket::{Age, Bucket, LATE_MS, may_be_indexed};
+use crate::store::folder::Folder;
 use origin_raft::RaftHandle;
 
 /// How long a stream waits after a failure.
@@ -38,7 +38,7 @@ const ROUND: usize = 64;
 const INDEX_EVERY_MS: u64 = 3_600_000;
 
 /// Uploads until it is stopped.
-pub(super) struct Uploading {
+pub(crate) struct Uploading {
     mover: Arc<Mover>,
     task: Mutex<Option<JoinHandle<()>>>,
 }
@@ -57,7 +57,7 @@ struct Mover {
 
 impl Uploading {
     /// Must be called in a tokio runtime.
-    pub(super) fn start(
+    pub(crate) fn start(
         raft: RaftHandle,
         folder: Folder,
         bucket: Arc<Bucket>,
@@ -82,12 +82,12 @@ impl Uploading {
     }
 
     /// There is a new segment in the folder.
-    pub(super) fn wake(&self) {
+    pub(crate) fn wake(&self) {
         self.mover.wake.notify_one();
     }
 
     /// Uploads what is left, and ends.
-    pub(super) async fn finish(&self) {
+    pub(crate) async fn finish(&self) {
         let task = self.task.lock().take();
         if let Some(task) = task {
             task.abort();
@@ -125,7 +125,7 @@ impl Mover {
         }
         all.retain(|(_, segments)| !segments.is_empty());
         let waiting: usize = all.iter().map(|(_, segments)| segments.len()).sum();
-        self.repair.set_uploading(waiting);
+        self.repair.report.set_uploading(waiting);
         {
             let mut failed = self.failed.lock();
             failed.retain(|key, _| all.binary_search_by(|it| it.0.cmp(key)).is_ok());
@@ -234,7 +234,7 @@ impl Mover {
 
     /// Carries the claims of the folder over to the bucket. Leaves out the files that the repair has not claimed.
     async fn claim(&self, key: &StreamKey, segments: &mut Vec<Segment>) -> io::Result<()> {
-        let log = self.repair.learn_log().await;
+        let log = self.repair.context.learn_log().await;
         let log = log.map_err(|status| io::Error::other(status.message().to_owned()))?;
         let (of, mut all) = (key.clone(), segments.clone());
         let sorted = self.folder.in_thread(move |folder| {

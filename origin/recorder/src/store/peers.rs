@@ -34,7 +34,7 @@ const COPY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The other members of the cluster. Clones are the same.
 #[derive(Clone)]
-pub(super) struct Stores {
+pub(crate) struct Stores {
     raft: RaftHandle,
     /// Copies of segments have connections of their own.
     client: Client,
@@ -43,18 +43,18 @@ pub(super) struct Stores {
 
 /// Another member.
 #[derive(Clone)]
-pub(super) struct Peer {
-    pub(super) node: NodeId,
-    pub(super) name: String,
+pub(crate) struct Peer {
+    pub(crate) node: NodeId,
+    pub(crate) name: String,
     /// Its last answer; `None` if it gave none.
-    pub(super) health: Option<StoreHealth>,
+    pub(crate) health: Option<StoreHealth>,
     /// When it answered last, or became known.
-    pub(super) seen: Instant,
+    pub(crate) seen: Instant,
     origin: Origin,
 }
 
 impl Stores {
-    pub(super) fn new(raft: RaftHandle) -> Self {
+    pub(crate) fn new(raft: RaftHandle) -> Self {
         let (client, known) = (raft.client().with_own_connections(), Arc::default());
         Self {
             raft,
@@ -64,7 +64,7 @@ impl Stores {
     }
 
     /// The other members. `None` while this origin is not a member itself.
-    pub(super) fn peers(&self) -> Option<Vec<Peer>> {
+    pub(crate) fn peers(&self) -> Option<Vec<Peer>> {
         let (own, _) = self.raft.running().ok()?;
         let mut members = self.raft.addresses().members();
         members.remove(members.iter().position(|member| member.0 == own)?);
@@ -85,12 +85,12 @@ impl Stores {
     }
 
     /// Asks all other members how they are, and returns them.
-    pub(super) async fn poll(&self) -> Option<Vec<Peer>> {
+    pub(crate) async fn poll(&self) -> Option<Vec<Peer>> {
         self.audit(0).await
     }
 
     /// The same with the token of an audit. The result has the answers to this call, whatever others ask meanwhile.
-    pub(super) async fn audit(&self, audit: u64) -> Option<Vec<Peer>> {
+    pub(crate) async fn audit(&self, audit: u64) -> Option<Vec<Peer>> {
         let ask = async |mut peer: Peer| {
             let asked = async { peer.client().health(StoreHealthQuery { audit }).await };
             let health = within(HEALTH_TIMEOUT, asked).await.ok();
@@ -113,7 +113,7 @@ impl Peer {
     }
 
     /// What the repair's machines know about this origin.
-    pub(super) fn member(&self) -> Member {
+    pub(crate) fn member(&self) -> Member {
         let health = self.health.map(|it| Health {
             incarnation: it.incarnation,
             now_ms: it.now_ms,
@@ -133,7 +133,7 @@ impl Peer {
         }
     }
 
-    pub(super) async fn inventory(
+    pub(crate) async fn inventory(
         &self,
         key: &StreamKey,
         before: Before,
@@ -170,7 +170,7 @@ impl Peer {
     }
 
     /// The digests of its folder, by the hash of the stream.
-    pub(super) async fn digests(&self) -> Result<BTreeMap<u64, u64>, Status> {
+    pub(crate) async fn digests(&self) -> Result<BTreeMap<u64, u64>, Status> {
         within(LIST_TIMEOUT, async {
             let messages = self.client().digests(RecordingNamesQuery {}).await?;
             let (mut messages, mut all) = (messages.into_inner(), BTreeMap::new());
@@ -182,20 +182,20 @@ impl Peer {
         .await
     }
 
-    pub(super) async fn evacuate(&self, nodes: &[u64]) -> Result<Evacuated, Status> {
+    pub(crate) async fn evacuate(&self, nodes: &[u64]) -> Result<Evacuated, Status> {
         let nodes = nodes.to_vec();
         let asked = async { self.client().evacuate(Evacuation { nodes }).await };
         Ok(within(HEALTH_TIMEOUT, asked).await?.into_inner())
     }
 
     /// Its copy of a segment.
-    pub(super) async fn read(&self, key: &StreamKey, segment: &Segment) -> Result<Bytes, Status> {
+    pub(crate) async fn read(&self, key: &StreamKey, segment: &Segment) -> Result<Bytes, Status> {
         let read = node_recordings::read_from(self.origin.clone(), key, segment);
         within(COPY_TIMEOUT, read).await.map(Bytes::from)
     }
 
     /// Has it keep a copy.
-    pub(super) async fn store(
+    pub(crate) async fn store(
         &self,
         (key, segment): (&StreamKey, &Segment),
         data: &[Bytes],

@@ -22,7 +22,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 use tracing::{info, warn};
 
-use crate::folder::aliases::is_alias;
+use crate::store::folder::aliases::is_alias;
 
 /// How long the index of a file may take before edges are told to ask again. They wait for 2 s.
 const PATIENCE: Duration = Duration::from_millis(1_200);

@@ -8,25 +8,25 @@ use model::{Epoch, StreamKey};
 use recording::Finished;
 use tokio::sync::mpsc;
 
-use super::catalog::Note;
-use super::copying::Copying;
-use super::files::{Files, News};
-use super::notices::Event;
-use super::storing::{Ending, Told};
-use super::traces::SegmentTrace;
-use super::{Remote, Repair, Shared};
+use crate::capture::copying::Copying;
+use crate::capture::storing::{Ending, Told};
+use crate::capture::traces::SegmentTrace;
+use crate::catalog::Note;
+use crate::export::files::{Files, News};
+use crate::export::notices::Event;
+use crate::{Remote, Repair, Shared};
 use hub::Hub;
 use hub::stream::OnLink;
 
 /// See the [module](self).
-pub(super) struct Teller {
-    pub(super) shared: Arc<Shared>,
-    pub(super) hub: Arc<Hub>,
-    pub(super) files: Files,
-    pub(super) copying: Copying,
-    pub(super) notes: mpsc::Sender<(StreamKey, Note)>,
-    pub(super) repair: Repair,
-    pub(super) remote: Option<Remote>,
+pub(crate) struct Teller {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) files: Files,
+    pub(crate) copying: Copying,
+    pub(crate) notes: mpsc::Sender<(StreamKey, Note)>,
+    pub(crate) repair: Repair,
+    pub(crate) remote: Option<Remote>,
 }
 
 impl Told for Teller {

@@ -11,7 +11,7 @@ use recording::manifest::File;
 
 use super::manifests::{file, stamp};
 use super::{is_absent, remove_if_unfinished, segment};
-use crate::storing::TIDY_AFTER;
+use crate::capture::storing::TIDY_AFTER;
 
 #[derive(Debug)]
 pub(super) struct Paths {

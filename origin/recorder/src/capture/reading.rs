@@ -13,9 +13,9 @@ use node::telemetry::SpanPlace;
 use recording::{Finished, Writer};
 use tracing::{info, warn};
 
-use super::storing::{Ending, Storing, Work};
-use super::traces::Trace;
-use super::{Shared, SubscriptionNumber};
+use crate::capture::storing::{Ending, Storing, Work};
+use crate::capture::traces::Trace;
+use crate::{Shared, SubscriptionNumber};
 use hub::Hub;
 use hub::stream::{SharedStream, Sink, SubscriberId, Turn};
 
@@ -94,14 +94,14 @@ impl Sink for Heard {
 }
 
 /// Reads until the recorder ends.
-pub(super) struct Reader {
-    pub(super) shared: Arc<Shared>,
-    pub(super) hub: Arc<Hub>,
-    pub(super) storing: Storing,
+pub(crate) struct Reader {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) hub: Arc<Hub>,
+    pub(crate) storing: Storing,
 }
 
 impl Reader {
-    pub(super) fn run(self) {
+    pub(crate) fn run(self) {
         let mut streams = HashMap::new();
         let mut has_waited = false;
         loop {

@@ -1,16 +1,22 @@
-//! Deletes a recording, or replaces it by an import.
+//! What operators change in a recording: deletions, imports, and accepted losses.
 
+mod broadcast;
+
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::StreamKey;
 use recording::presence::{Expired, Losses};
-use recording::repair::pass::{Before, Listing};
+use recording::repair::pass::{Before, Listing, Work};
 use recording::{ImportRefusal, ImportStep, Segment};
 use settings::{Draft, Refusal};
 use tonic::Status;
 use tracing::info;
 
-use super::Repair;
+use super::context::Context;
+use super::losses::LossRows;
+use super::passes::Passes;
+use super::scan::Scans;
 use crate::ClusterReader;
 use crate::catalog::{self, Row};
 use origin_raft::not_enabled;
@@ -18,7 +24,15 @@ use origin_raft::not_enabled;
 /// How long a deletion waits for the stores to list the recording, and then to remove it. The log makes it final.
 const STORES_TIMEOUT: Duration = Duration::from_secs(3);
 
-impl Repair {
+#[derive(Clone)]
+pub struct Edits {
+    pub(super) context: Arc<Context>,
+    pub(super) losses: LossRows,
+    pub(super) passes: Passes,
+    pub(super) scans: Scans,
+}
+
+impl Edits {
     /// Deletes a recording in the catalog, and then in the stores that answer. Returns how many segments it had.
     pub async fn delete(&self, key: &StreamKey) -> Result<u64, Status> {
         self.delete_with(key, &|_| Ok(())).await
@@ -30,7 +44,7 @@ impl Repair {
         key: &StreamKey,
         more: &(dyn Fn(&mut Draft<'_>) -> Result<(), Refusal> + Sync),
     ) -> Result<u64, Status> {
-        let setup = &self.0.setup;
+        let setup = &self.context.setup;
         setup.raft.until_enabled().await?;
         let before = catalog::read(&setup.raft, key).await?;
         let before = before.ok_or_else(not_enabled)?;
@@ -44,19 +58,26 @@ impl Repair {
             // It may have returned a moment ago.
             setup.stores.poll().await;
         }
-        let gathered =
-            tokio::time::timeout(STORES_TIMEOUT, self.gather(key, &before, Before::Claim)).await;
+        let gathered = tokio::time::timeout(
+            STORES_TIMEOUT,
+            self.passes.gather(key, &before, Before::Claim),
+        )
+        .await;
         let gathered = gathered.ok().and_then(Result::ok);
         let stored = || gathered.iter().flat_map(Listing::segments);
         let is_all = gathered.as_ref().is_some_and(Listing::has_all_folders);
-        if gathered.as_ref().is_none_or(|it| it.uploaded.is_none()) && !self.knows_bucket().await {
+        if gathered.as_ref().is_none_or(|it| it.uploaded.is_none())
+            && !self.scans.knows_bucket().await
+        {
             let why = "the object store does not answer, and may have this recording: try again";
             return Err(Status::unavailable(why));
         }
         setup.raft.barrier().await?;
         catalog::note_start(&setup.raft).await?;
         if let (Some(gathered), Some(row)) = (&gathered, catalog::read(&setup.raft, key).await?) {
-            self.claim_uploaded(key, &row.catalog, gathered).await?;
+            self.passes
+                .claim_uploaded(key, &row.catalog, gathered)
+                .await?;
         }
         // Only that origin knows where the new recording begins.
         let open = match catalog::read(&setup.raft, key)
@@ -93,7 +114,8 @@ impl Repair {
         if segments > 0 {
             info!(stream = %key, segments, "recording deleted");
             let (this, key) = (self.clone(), key.clone());
-            let removing = node::task::spawn(async move { this.remove_everywhere(&key).await });
+            let removing =
+                node::task::spawn(async move { this.passes.remove_everywhere(&key).await });
             let _ = tokio::time::timeout(STORES_TIMEOUT, removing).await;
         }
         Ok(segments)
@@ -107,7 +129,7 @@ impl Repair {
         step: ImportStep,
     ) -> Result<(), Status> {
         let note = async |has_replaced| {
-            let raft = &self.0.setup.raft;
+            let raft = &self.context.setup.raft;
             let note = |draft: &mut Draft<'_>| {
                 settings::broadcast::note_import(draft, key, has_replaced);
                 Ok(())
@@ -140,11 +162,29 @@ impl Repair {
         key: &StreamKey,
         change: impl Fn(&mut Row) -> Result<(), ImportRefusal> + Send + Sync,
     ) -> Result<(), Status> {
-        let (raft, mut result) = (&self.0.setup.raft, Ok(()));
+        let (raft, mut result) = (&self.context.setup.raft, Ok(()));
         raft.until_enabled().await?;
         raft.barrier().await?;
         catalog::note_start(raft).await?;
         catalog::update(raft, key, &mut |row| result = change(row)).await?;
         result.map_err(|why| Status::failed_precondition(format!("{}: {why}", key.path())))
+    }
+
+    /// Stops expecting the missing media of a recording, or of all recordings. Returns how many of them lacked media.
+    pub async fn forget_losses(&self, key: Option<StreamKey>) -> Result<usize, Status> {
+        let raft = &self.context.setup.raft;
+        if let Some(key) = &key {
+            self.passes
+                .repair_all(vec![key.clone()], Work::Count)
+                .await?;
+        }
+        raft.barrier().await?;
+        let mut keys = self.losses.streams_with_losses();
+        keys.retain(|it| key.as_ref().is_none_or(|key| key == it));
+        for key in &keys {
+            raft.update::<Losses>(&key.to_string(), |_| None).await?;
+            info!(stream = %key, "the loss of recorded media is accepted");
+        }
+        Ok(keys.len())
     }
 }
