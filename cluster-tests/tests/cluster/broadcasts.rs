@@ -1,6 +1,7 @@
 //! Stored broadcasts, through the admin API and `selvage broadcast`.
 
 mod cases;
+mod edges;
 mod fallbacks;
 mod ids;
 mod model;

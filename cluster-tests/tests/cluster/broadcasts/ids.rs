@@ -14,17 +14,17 @@ use super::{create, fetch, frames_at, send, until_off_air};
 use crate::product::site::Api;
 
 /// `selvage serve` with the channel `choir`. All data folders share the folder of the recordings.
-struct Server<'a> {
+pub(super) struct Server<'a> {
     _process: Process,
     folder: &'a Path,
     data: &'a str,
     edge: SocketAddr,
-    api: Api,
+    pub(super) api: Api,
     link: String,
 }
 
 impl<'a> Server<'a> {
-    fn start(folder: &'a Path, data: &'a str) -> Self {
+    pub(super) fn start(folder: &'a Path, data: &'a str) -> Self {
         let config =
             "access.trust_loopback = true\nrecord.folder = 'recordings'\nrecord.keep_free = '1MiB'";
         fs::write(folder.join("selvage.toml"), config).unwrap();
@@ -55,7 +55,7 @@ impl<'a> Server<'a> {
     }
 
     /// Records a broadcast whose frames have this mark. Returns its ID, after checking that the audience and the events show it, too.
-    fn show(&self, mark: u32) -> Value {
+    pub(super) fn show(&self, mark: u32) -> Value {
         let mut encoder = Manual::publish(self.edge, "choir");
         send(&mut encoder, (self.edge, &self.link), mark, 0..100);
         let id = self.command("broadcast show choir latest")["id"].clone();

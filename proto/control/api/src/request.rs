@@ -177,7 +177,7 @@ impl Request {
     /// The request is part of an export, and the token does not allow that.
     pub fn check_export(&self, may_export: bool) -> Result<(), Error> {
         if matches!(self, Self::Backup(_)) && !may_export {
-            let why = "a backup needs the admin token, at a node of release 0.4.0 or later";
+            let why = "a backup needs the admin token";
             return Err(Error::Forbidden(why.into()));
         }
         if matches!(
@@ -189,9 +189,7 @@ impl Request {
         }
         let is_export = matches!(self, Self::Segments(..) | Self::Segment(..));
         match is_export && !may_export {
-            true => Err(Error::Forbidden(
-                "segments need the admin token, at a node of release 0.4.0 or later".into(),
-            )),
+            true => Err(Error::Forbidden("segments need the admin token".into())),
             false => Ok(()),
         }
     }

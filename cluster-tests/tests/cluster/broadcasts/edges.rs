@@ -1,0 +1,252 @@
+//! After status 200 for a change that closes media, no edge serves that media, whether the edge is connected or not.
+
+use std::net::SocketAddr;
+
+use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of, watched};
+use selvage_cluster_tests::lab::valve::{Flow, Valve};
+use selvage_cluster_tests::lab::{SOON, Viewer, until};
+
+use super::{RECORDING, create, fetch, frames_at, segments, send, until_off_air};
+use crate::product::site::{Api, Site};
+
+const FRAMES: u32 = 300;
+
+const HIDE: &str = r#"POST /broadcasts/latest?stream=live/choir {"visibility":"hidden"}"#;
+const TRIM: &str = r#"POST /broadcasts/latest/trim?stream=live/choir {"from_ms":0,"to_ms":3000}"#;
+const DELETE: &str = "DELETE /broadcasts/latest?stream=live/choir";
+const MAKE_PRIVATE: &str = r#"POST /channels/choir {"private":true}"#;
+
+/// An origin, a connected edge, and an edge behind a valve. Both edges have one broadcast in their memory.
+struct Cached {
+    site: Site,
+    valve: Valve,
+    far: Node,
+    /// The paths of the broadcast's segments.
+    names: Vec<String>,
+}
+
+impl Cached {
+    fn start() -> Self {
+        let site = Site::start(1, 1);
+        let valve = Valve::before(site.cluster.origins[0].addr);
+        let far = Node::edge(1, &[valve.addr], &[]);
+        record(&site.origins[0], site.public(0));
+        let names = segments(site.public(0), "");
+        for edge in [site.public(0), far.addr] {
+            until("the edge has the broadcast", SOON, || {
+                frames_at(edge, ".flv") == frames_of(1, FRAMES)
+            });
+            assert_eq!(served(edge, &names).len(), FRAMES as usize);
+        }
+        Self {
+            site,
+            valve,
+            far,
+            names,
+        }
+    }
+
+    /// A channel's change gets 503 for as long as the origin knows of an edge that does not confirm it.
+    fn acknowledge(&self, change: &str) {
+        let api = &self.site.origins[0];
+        if change == MAKE_PRIVATE {
+            until("the change is acknowledged", SOON, || {
+                api.ask(change).0 == 200
+            });
+        } else {
+            api.must(change);
+        }
+    }
+}
+
+/// Records and ends one public broadcast.
+fn record(api: &Api, edge: SocketAddr) {
+    let link = create(api, false);
+    let mut encoder = Manual::publish(edge, "choir");
+    send(&mut encoder, (edge, &link), 1, 0..FRAMES);
+    encoder.finish();
+    until_off_air(api);
+    api.must("POST /broadcasts/latest/end?stream=live/choir {}");
+}
+
+/// The numbers of the frames that a stranger gets as a file, or by the names of segments.
+fn served(edge: SocketAddr, names: &[String]) -> Vec<u32> {
+    let paths = names.iter().map(String::as_str).chain([".flv"]);
+    let bodies = std::thread::scope(|scope| {
+        let asked = Vec::from_iter(paths.map(|path| scope.spawn(move || fetch(edge, path))));
+        Vec::from_iter(asked.into_iter().filter_map(|body| body.join().unwrap()))
+    });
+    let frames = bodies.iter().flat_map(|body| frames_in(body));
+    let mut numbers = Vec::from_iter(frames.map(|frame| frame.number));
+    numbers.sort_unstable();
+    numbers.dedup();
+    numbers
+}
+
+/// The change leaves the first `kept` frames to strangers.
+fn check(change: &str, flow: Flow, kept: u32) {
+    let cached = Cached::start();
+    let (kept, names) = (Vec::from_iter(0..kept), &cached.names);
+    cached.valve.set(flow);
+    cached.acknowledge(change);
+    assert_eq!(served(cached.far.addr, names), [0; 0], "the cut-off edge");
+    assert_eq!(
+        served(cached.site.public(0), names),
+        kept,
+        "the connected edge"
+    );
+
+    cached.valve.set(Flow::Open);
+    until("the edge has returned", SOON, || {
+        assert!(served(cached.far.addr, names).len() <= kept.len());
+        let playlist = Request::new("GET", &format!("{RECORDING}/index.m3u8"));
+        playlist.send(cached.far.addr).unwrap().status != 503
+    });
+    assert_eq!(
+        served(cached.far.addr, names),
+        kept,
+        "the edge that has returned"
+    );
+}
+
+#[test]
+fn a_hidden_broadcast_leaves_an_edge_whose_connections_hang() {
+    check(HIDE, Flow::Blocked, 0);
+}
+
+#[test]
+fn a_trimmed_end_leaves_an_edge_whose_connections_are_refused() {
+    check(TRIM, Flow::Closed, 30);
+}
+
+#[test]
+fn a_deleted_broadcast_leaves_an_edge_whose_connections_are_refused() {
+    check(DELETE, Flow::Closed, 0);
+}
+
+#[test]
+fn a_deleted_recording_leaves_an_edge_whose_connections_hang() {
+    check("DELETE /recordings/live/choir", Flow::Blocked, 0);
+}
+
+#[test]
+fn a_private_channel_leaves_an_edge_whose_connections_are_refused() {
+    check(MAKE_PRIVATE, Flow::Closed, 0);
+}
+
+#[test]
+fn a_resumed_download_gets_no_frame_that_was_trimmed_meanwhile() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.origins[0], site.public(0));
+    record(api, edge);
+    let file = || Request::new("GET", &format!("{RECORDING}.flv"));
+    let whole = file().send(edge).unwrap();
+    assert_eq!(frames_in(&whole.body), frames_of(1, FRAMES));
+    api.must(TRIM);
+    let condition = format!("If-Range: {}", whole.header("etag").unwrap());
+    let resumed = file().headers(&[condition, "Range: bytes=100-".to_owned()]);
+    let body = resumed.send(edge).map(|response| response.body);
+    let late = frames_in(&body.unwrap_or_default()).into_iter();
+    assert_eq!(late.filter(|frame| frame.number >= 30).count(), 0);
+}
+
+#[test]
+fn a_cut_off_edge_keeps_its_live_viewers_and_admits_no_stranger_to_a_channel() {
+    let cached = Cached::start();
+    let mut encoder = Manual::publish(cached.site.public(0), "choir");
+    let viewer = Viewer::play(cached.far.addr, "live", "choir");
+    let has = |number| watched(&viewer).contains(&FrameId { session: 2, number });
+    encoder.send(2, 0..100);
+    until("the viewer watches", SOON, || has(99));
+    let live = || {
+        Request::new("GET", "/hls/live/choir/index.m3u8")
+            .send(cached.far.addr)
+            .unwrap()
+            .status
+    };
+
+    cached.valve.set(Flow::Closed);
+    cached.acknowledge(r#"POST /broadcasts/latest?stream=live/choir {"title":"Easter"}"#);
+    assert_eq!(live(), 503);
+
+    cached.valve.set(Flow::Open);
+    let mut next = 100;
+    until("the viewer goes on", SOON, || {
+        encoder.send(2, next..next + 1);
+        next += 1;
+        (100..next).any(has)
+    });
+    until("strangers are admitted again", SOON, || live() == 200);
+}
+
+mod needs_system {
+    use selvage_cluster_tests::lab::Process;
+    use selvage_cluster_tests::lab::peer::program;
+
+    use super::*;
+
+    #[test]
+    fn a_folder_that_is_listed_slowly_delays_viewers_and_is_a_problem() {
+        let site = Site::start(1, 1);
+        let (api, edge, origin) = (&site.origins[0], site.public(0), &site.cluster.origins[0]);
+        let link = create(api, false);
+        let mut encoder = Manual::publish(edge, "choir");
+        send(&mut encoder, (edge, &link), 1, 0..FRAMES);
+        let id = api.until_recorded("live/choir", 1)[0]["id"].take();
+
+        // A listing reads the folder twice.
+        let mut strace = program("strace", "strace");
+        strace.args([
+            "-f",
+            "-e",
+            "trace=getdents64",
+            "-e",
+            "inject=getdents64:delay_enter=600ms",
+            "-P",
+        ]);
+        strace.arg(origin.data().join("recordings/live/_definst_/choir"));
+        let mut strace = Process::spawn(
+            "strace",
+            strace.args(["-p", &origin.process.id().to_string()]),
+        );
+        until("the origin is traced", SOON, || {
+            strace.stderr().contains("attached")
+        });
+        for _ in 0..3 {
+            assert_ne!(segments(edge, &format!("publish={id}")), [""; 0]);
+        }
+        let is_slow =
+            |list: &serde_json::Value| list["problems"].to_string().contains("listing_slow");
+        api.until("/problems", is_slow);
+
+        strace.terminate();
+        until("the problem has ended", SOON, || {
+            !segments(edge, "").is_empty() && !is_slow(&api.must("GET /problems"))
+        });
+    }
+}
+
+mod timed {
+    use std::time::{Duration, Instant};
+
+    use super::*;
+    use crate::broadcasts::ids::Server;
+
+    #[test]
+    fn naming_hiding_trimming_and_deleting_take_under_100_ms_in_one_server() {
+        let folder = tempfile::tempdir().unwrap();
+        let server = Server::start(folder.path(), "data");
+        server.show(1);
+        let name = r#"POST /broadcasts/latest?stream=live/choir {"title":"Easter"}"#;
+        let trim = r#"POST /broadcasts/latest/trim?stream=live/choir {"from_ms":2000}"#;
+        for change in [name, HIDE, trim, DELETE] {
+            let began = Instant::now();
+            server.api.must(change);
+            let took = began.elapsed();
+            println!("{took:?}: {change}");
+            assert!(took < Duration::from_millis(100), "{took:?}: {change}");
+        }
+    }
+}
