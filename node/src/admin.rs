@@ -290,11 +290,14 @@ mod tests {
         for untidy in [
             &b"\xef\xbb\xbfopen\r\n"[..],
             b"\n open \n\n",
-            b"o\0p\0e\0n\0\r\0\n\0",
+            b"\xff\xfeo\0p\0e\0n\0\r\0\n\0",
         ] {
             std::fs::write(&path, untidy).unwrap();
             assert_eq!(token(&path).unwrap().expose(), "open");
         }
+        std::fs::write(&path, "o\0p\0e\0n\0").unwrap();
+        let told = crate::failure::chain(&token(&path).expect_err("it has no byte-order mark"));
+        assert!(told.contains("save the file as UTF-8"), "{told}");
         std::fs::write(&path, "open\nsesame\n").unwrap();
         let error = token(&path).expect_err("it has two lines");
         let told = crate::failure::chain(&error);

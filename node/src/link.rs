@@ -94,7 +94,7 @@ pub struct Settings {
     /// apply to new connections within a second.
     pub secret_file: Option<SecretFile>,
     /// Whether this node also connects with nodes that have no secret. Use this key while you [introduce the
-    /// secret](docs/upgrading.md#introduce-the-link-secret) into a running cluster.
+    /// secret](docs/clustering.md#introduce-the-link-secret) into a running cluster.
     pub secret_optional: bool,
     /// Whether an origin accepts nodes at public IP addresses that have neither the secret nor a certificate.
     pub open: bool,

@@ -221,8 +221,12 @@ impl Constants {
         match &path_of(expression)[..] {
             [name] => self.number(&self.find(name).expr),
             [package, module, name] => {
-                assert_eq!(package, "ledger", "add the folder of this crate here");
-                let other = Self::read(&format!("proto/state/ledger/src/{module}.rs"));
+                let group = match package.as_str() {
+                    "ledger" => "state",
+                    "session" | "rtmp" => "wire",
+                    other => panic!("add the folder of the crate {other} here"),
+                };
+                let other = Self::read(&format!("proto/{group}/{package}/src/{module}.rs"));
                 other.number(&other.find(name).expr)
             }
             other => panic!("add the path {other:?} here"),

@@ -1,6 +1,5 @@
 //! The released versions, from `tools/releases.txt`.
 
-use super::peer::program;
 use super::{Process, SOON};
 
 /// One released version.
@@ -37,7 +36,7 @@ impl Release {
     #[must_use]
     #[track_caller]
     pub fn file(self, path: &str) -> String {
-        let mut git = program("git", "git");
+        let mut git = std::process::Command::new("git");
         git.args(["-C", env!("CARGO_MANIFEST_DIR"), "show"]);
         git.arg(format!("{}:{path}", self.commit));
         Process::spawn("git", &git).wait(SOON).well("git").stdout

@@ -108,13 +108,13 @@ impl Valve {
 fn pass(
     mut from: &TcpStream,
     mut to: &TcpStream,
-    flow: &Mutex<Flow>,
+    setting: &Mutex<Flow>,
     passed: &AtomicUsize,
 ) -> io::Result<()> {
     from.set_read_timeout(Some(TICK))?;
     let (mut buffer, mut cadence) = (vec![0; BUFFER], None);
     loop {
-        let flow = *flow.lock();
+        let flow = *setting.lock();
         let length = match flow {
             Flow::Closed => return Ok(()),
             Flow::Open => BUFFER,
@@ -131,6 +131,13 @@ fn pass(
         match from.read(&mut buffer[..length]) {
             Ok(0) => return Ok(()),
             Ok(read) => {
+                // The flow may have changed during the read.
+                while *setting.lock() == Flow::Blocked {
+                    cadence.get_or_insert_with(|| Cadence::every(TICK)).tick();
+                }
+                if *setting.lock() == Flow::Closed {
+                    return Ok(());
+                }
                 passed.fetch_add(read, Ordering::Relaxed);
                 to.write_all(&buffer[..read])?;
             }

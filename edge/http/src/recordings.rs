@@ -14,11 +14,12 @@ mod sessions;
 
 use std::sync::Arc;
 
+use access::channel::ChannelName;
 use axum::Router;
 use axum::body::Body;
 use axum::extract::Path;
 use axum::http::{StatusCode, header};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::{IntoResponse as _, Redirect, Response};
 use axum::routing::get;
 use bytes::Bytes;
 use futures_util::stream;
@@ -83,13 +84,20 @@ fn parse_whole(path: &str) -> Option<StreamKey> {
     match parse(path) {
         Some((key, What::File(_))) => Some(key),
         Some((_, What::Playlist | What::Segment(_) | What::Init(_) | What::Sessions)) => None,
-        None => StreamKey::at_path(VhostName::default_vhost(), path).ok(),
+        None => at(path),
     }
+}
+
+/// The stream with this path, or that of the channel with this name.
+fn at(path: &str) -> Option<StreamKey> {
+    let of_channel = || Some(path.parse::<ChannelName>().ok()?.stream());
+    StreamKey::at_path(VhostName::default_vhost(), path)
+        .ok()
+        .or_else(of_channel)
 }
 
 /// The stream and the file that a path names.
 fn parse(path: &str) -> Option<(StreamKey, What)> {
-    let at = |stream| StreamKey::at_path(VhostName::default_vhost(), stream).ok();
     if let Some((stream, file)) = path.rsplit_once('/') {
         let what = match file.rsplit_once('.') {
             _ if file == "index.m3u8" => Some(What::Playlist),
@@ -136,6 +144,11 @@ impl Recordings {
     async fn serve(self: Arc<Self>, sender: &Arc<Sender>, path: &str) -> Response {
         let Some((key, what)) = parse(path) else {
             if let Some(key) = parse_whole(path).filter(|_| page::is_wanted(&sender.headers)) {
+                // The page takes the stream from its URL.
+                if !path.contains('/') {
+                    let full = format!("{}?{}", key.path(), sender.query());
+                    return Redirect::temporary(full.trim_end_matches('?')).into_response();
+                }
                 return watch::recording(&self.web, sender, &key);
             }
             return refuse(StatusCode::NOT_FOUND, "there is no such recording");

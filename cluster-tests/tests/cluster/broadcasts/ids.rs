@@ -107,6 +107,12 @@ fn links_and_commands_keep_their_broadcasts_after_the_raft_log_is_lost() {
 
     let latest = http::get_bytes(server.edge, "/recordings/choir.flv?publish=latest").unwrap();
     assert_eq!(frames_in(&latest), frames_of(2, 100));
+    let page = http::Request::new("GET", "/recordings/choir?publish=latest")
+        .headers(&["Accept: text/html"]);
+    assert_eq!(
+        page.send(server.edge).unwrap().header("location"),
+        Some("live/choir?publish=latest")
+    );
     for (id, mark) in [("latest".to_owned(), 2), (old.to_string(), 1)] {
         server.command(&format!("record export choir {mark}.flv --session {id}"));
         let file = fs::read(folder.path().join(format!("{mark}.flv"))).unwrap();

@@ -69,14 +69,14 @@ fn until_listed(server: &Server, name: &str, seconds: u64) -> Vec<Value> {
 }
 
 #[test]
-fn sessions_keep_their_ids_titles_and_privacy_and_the_last_one_is_continued() {
+fn sessions_keep_their_ids_titles_and_privacy_and_a_new_publish_continues_none() {
     let folder = prepare("record.session_gap = '36500d'");
     let (server, link) = (Server::start(folder.path()), link());
     let api = &server.api;
     until_listed(&server, "play", 12);
     api.must("DELETE /channels/play/fallback");
     record(server.rtmp, "play", "live", 4);
-    let listed = until_listed(&server, "play", 15).into_iter();
+    let listed = until_listed(&server, "play", 15).into_iter().skip(1);
     let listed = listed.map(|one| json!([one["id"], one["title"], one["visibility"]]));
     assert_eq!(
         Value::from_iter(listed),

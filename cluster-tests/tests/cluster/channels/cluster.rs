@@ -152,10 +152,10 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     // A new key ends the encoder that has the old one.
     let key = api().must("POST /channels/main/key")["key"].take();
     encoder.wait(PLAYER);
-    let recording = api().until("/recordings/live/main", |it| it["recording"] == false);
-    let id = &recording["sessions"][0]["id"];
+    api().until("/recordings/live/main", |it| it["recording"] == false);
+    let id = api().until_recorded("live/main", 1)[0]["id"].take();
     api().must(&format!(
-        r#"POST /sessions/{id}?stream=live/main {{"title":"Act one"}}"#
+        r#"POST /broadcasts/{id}?stream=live/main {{"title":"Act one"}}"#
     ));
     let stored = |channel: &Value| {
         let fields = [
@@ -195,8 +195,8 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     });
     shows_nothing(node.addr, &query_of(&revoked), &[403]);
     api.until("/channels/main", |it| stored(it) == stored(&before));
-    api.until("/recordings/live/main", |it| {
-        it["sessions"][0]["title"] == "Act one"
+    api.until(&format!("/broadcasts/{id}?stream=live/main"), |it| {
+        it["title"] == "Act one"
     });
     let url = format!(
         "http://{}/recordings/live/main.mp4?{}",

@@ -184,7 +184,12 @@ fn commands_at_an_origin_print_the_same_in_every_mix_of_releases() {
 #[test]
 fn the_commands_that_ask_all_nodes_work_at_an_earlier_node() {
     let pair = Pair::start(&Launch::earlier(), &Launch::earlier());
-    for words in ["nodes", "channel list", "audience", "backup all.tar"] {
+    for words in [
+        "nodes",
+        "channel list",
+        "channel audience",
+        "backup all.tar",
+    ] {
         pair.run(&Launch::default(), pair.at_edge, words)
             .well(words);
     }

@@ -245,7 +245,7 @@ mod needs_system {
         first.terminate();
         api.until("/streams", |it| len(&it["streams"]) == 0);
         let second = Live::publish(edge, "live", "rec", Pace::default());
-        api.until("/recordings/live/rec", |it| len(&it["sessions"]) == 2);
+        api.until_recorded("live/rec", 2);
         second.leave();
         api.until("/recordings/live/rec", |it| it["recording"] == false);
         operator.say("");

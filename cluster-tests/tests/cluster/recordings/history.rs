@@ -346,7 +346,7 @@ fn an_origin_without_memory_refuses_all_names_and_exports_a_part() {
         &site.admin.to_string(),
     ];
     let listed = Process::selvage("broadcast", words).wait(PLAYER).stdout;
-    assert!(listed.contains(" 4:05:00.0 "), "{listed}");
+    assert!(listed.contains(" 4:05:00.0\n"), "{listed}");
 }
 
 #[test]
@@ -372,12 +372,12 @@ fn a_long_recording_gets_its_copies_and_answers_say_what_they_lack() {
     site.wait(0, "35s").well("cluster wait");
     assert_eq!(fs::read(&files[100]).unwrap(), whole);
 
-    // The origin that stays has only the first minute.
-    for origin in [0, 1] {
-        site.cluster.origins[origin].process.kill();
-    }
-    for file in files_below(&streams[2], ".flv") {
-        fs::remove_file(file).unwrap();
+    // The origins that stay have only the first minute.
+    site.cluster.origins[0].process.kill();
+    for stream in &streams[1..] {
+        for file in files_below(stream, ".flv") {
+            fs::remove_file(file).unwrap();
+        }
     }
     fs::create_dir_all(&streams[2]).unwrap();
     for file in &files[..10] {

@@ -1,4 +1,4 @@
-//! Operators name, hide, end, delete and export single sessions.
+//! Operators name, hide, end, delete and export single broadcasts.
 
 use std::net::SocketAddr;
 
@@ -13,7 +13,7 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, until, until_some};
 use serde_json::{Value, json};
 
-use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
+use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, epochs, len};
 
 const RECORDING: &str = "/recordings/live/rec";
 
@@ -59,10 +59,8 @@ fn leave(site: &Site, (live, id): (Live, u64)) -> u64 {
 fn until_listed(site: &Site, id: u64) -> u64 {
     let api = &site.origins[0];
     api.until("/streams", |it| len(&it["streams"]) == 0);
-    api.until(RECORDING, |it| {
-        let ids = ids(it);
-        let last = ids.as_array().unwrap().last().unwrap().as_array().unwrap();
-        it["recording"] == false && last.contains(&json!(id))
+    api.until("/broadcasts/latest/segments?stream=live/rec", |list| {
+        list["recording"] == false && epochs(list).contains(&id)
     });
     id
 }
@@ -70,7 +68,7 @@ fn until_listed(site: &Site, id: u64) -> u64 {
 /// Records a publish that no later one joins.
 fn ended_session(site: &Site) -> u64 {
     let (live, id) = begin(site);
-    site.command(&site.edges[0], "record end live/rec");
+    site.command(&site.edges[0], "broadcast stop-recording live/rec latest");
     live.finish();
     until_listed(site, id)
 }
@@ -110,7 +108,10 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
     let init = segment.replace(".m4s", ".mp4");
     assert_eq!(get(edge, &segment).status, 200);
 
-    site.command(&api, &format!("record hide live/rec {secret}"));
+    site.command(
+        &api,
+        &format!("broadcast visibility live/rec {secret} hidden"),
+    );
     let check_absent = |edge, hidden: &[u64]| {
         assert_eq!(get(edge, &segment).status, 404);
         assert_eq!(get(edge, &init).status, 404);
@@ -137,7 +138,7 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
     player.say("play", &[Amf::text("rec"), Amf::Number(0.0)]);
     let (_, media) = player.until("Play.Stop");
     let last = media.iter().rfind(|it| is_picture(it)).unwrap().time;
-    let seconds = api.must(&format!("GET {RECORDING}"))["sessions"][0]["seconds"].clone();
+    let seconds = api.until_recorded("live/rec", 2)[0]["recording"]["seconds"].take();
     assert!(
         u64::from(last) / 1_000 <= seconds.as_u64().unwrap(),
         "{last}"
@@ -163,7 +164,7 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
         ..api.clone()
     };
     assert_eq!(reader.ask("POST /tickets?stream=live/rec").0, 403);
-    let export = format!("GET /sessions/{secret}?stream=live/rec");
+    let export = format!("GET /broadcasts/{secret}/segments?stream=live/rec");
     assert_eq!(reader.ask(&export).0, 403);
     for node in [&site.cluster.origins[0], &site.cluster.edges[0]] {
         let log = node.process.stderr();
@@ -177,7 +178,10 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
     });
     check_absent(late.addr, &[secret, again]);
     api.until("/overview", |it| it["edges"] == 2);
-    site.command(&api, &format!("record unhide live/rec {again}"));
+    site.command(
+        &api,
+        &format!("broadcast visibility live/rec {again} public"),
+    );
     assert_eq!(shown(late.addr, ""), json!([[public], [secret, again]]));
 }
 
@@ -186,7 +190,10 @@ fn a_script_neither_measures_nor_copies_a_hidden_session() {
     let site = Site::start(1, 1);
     let api = &site.origins[0];
     let (_, secret) = (ended_session(&site), ended_session(&site));
-    site.command(api, &format!("record hide live/rec {secret}"));
+    site.command(
+        api,
+        &format!("broadcast visibility live/rec {secret} hidden"),
+    );
     let script = "application.onConnect = function () {
         var file = new File('/streams/_definst_/rec.flv'), is_copied = false;
         try { is_copied = file.copyTo('/streams/_definst_/copy.flv'); } catch (error) {}
@@ -201,7 +208,7 @@ fn a_script_neither_measures_nor_copies_a_hidden_session() {
         log = api.must("GET /apps/log").to_string();
         log.contains("found ")
     });
-    let public = &api.must(&format!("GET {RECORDING}"))["sessions"][0];
+    let public = &api.until_recorded("live/rec", 2)[0]["recording"];
     let expected = format!("found {} {} false", public["bytes"], public["seconds"]);
     assert!(log.contains(&expected), "{expected}: {log}");
 }
@@ -213,7 +220,7 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     let kept = ended_session(&site);
     let first = leave(&site, begin(&site));
     let publish = begin(&site);
-    let delete = format!("DELETE /sessions/{first}?stream=live/rec");
+    let delete = format!("DELETE /broadcasts/{first}?stream=live/rec");
     assert_eq!(api.ask(&delete).0, 409, "it is being recorded");
     let second = leave(&site, publish);
     let has = |node: &Node, id: u64| node.recorded().iter().any(|it| is_of(it, id));
@@ -229,7 +236,7 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
         it["leader"].is_string() && it["leader"] != *name
     });
 
-    site.command(&api, &format!("record delete live/rec --session {second}"));
+    site.command(&api, &format!("broadcast delete live/rec {second}"));
     assert_eq!(shown(edge, ""), json!([[kept]]));
     assert_eq!(api.ask(&delete).0, 404);
     let bytes = api.must(&format!("GET {RECORDING}"))["bytes"].clone();
@@ -250,7 +257,7 @@ fn an_ended_session_resumes_only_on_a_command() {
     let mut site = Site::start(1, 1);
     let (api, stop) = (
         &site.edges[0].clone(),
-        "POST /sessions/stop?stream=live/rec",
+        "POST /broadcasts/latest/stop-recording?stream=live/rec",
     );
     assert_eq!(api.ask(stop).0, 409);
     // A command from before the stop does not overrule it.
@@ -282,17 +289,19 @@ fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
     let site = Site::start(1, 1);
     let (api, edge) = (&site.origins[0], site.public(0));
     ended_session(&site);
+    let mut id = 0;
     for count in 1..=2 {
         let encoder = publish_once_fast(Fixture::H264, &site.cluster.url(0, "live", "rec"));
         encoder.wait(PLAYER).well("ffmpeg");
-        api.until(RECORDING, |it| {
-            len(&it["sessions"][1]["publishes"]) == count && it["recording"] == false
-        });
+        api.until_recorded("live/rec", 2);
+        id = api.until_publishes("live/rec", count)[count - 1];
     }
-    let id = ids(&api.must(&format!("GET {RECORDING}")))[1][1].clone();
-    site.command(api, &format!("record name live/rec {id} Пасха/1"));
-    let listed = site.command(api, "record sessions live/rec");
-    assert!(listed.ends_with("visible  Пасха/1\n"), "{listed}");
+    site.command(api, &format!("broadcast name live/rec {id} Пасха/1"));
+    let listed = site.command(api, "broadcast list live/rec");
+    assert!(
+        listed.lines().nth(1).unwrap().ends_with("  Пасха/1"),
+        "{listed}"
+    );
 
     let export = |name: &str, flags: &str| {
         let path = site.folder.path().join(name);

@@ -281,7 +281,7 @@ fn commands_change_and_show_a_server_of_the_previous_release() {
         server.admin(change);
     }
     let lists = "channel list,channel show choir,channel link list choir,channel destination presets,key list,jobs,nodes,streams,\
-                 clients,record list,app list,audience";
+                 clients,record list,app list";
     for line in lists
         .split(',')
         .flat_map(|it| [it.to_owned(), format!("{it} --json")])

@@ -50,10 +50,7 @@ pub use self::proof::{Evidence, Owner, Verdict, Verdicts};
 pub use self::start::Started;
 use crate::decisions::Decisions;
 use crate::limits::SESSIONS_MAX;
-use crate::segment_name::Segment;
-
-/// An import has its wall time as its epoch. No log grants such an epoch.
-pub(crate) const IMPORTS: Epoch = Epoch(1_000_000_000_000);
+use crate::segment_name::{IMPORTS, Segment};
 
 /// Two origins may date a segment differently by this much, if it does not begin with a cut.
 const SAME_MS: u64 = 1_000;

@@ -12,10 +12,9 @@ use model::Epoch;
 use model::leb128::{put, take};
 
 use crate::broadcast::{Broadcast, Label, Part, Visibility};
-use crate::catalog::{IMPORTS, Recording};
 use crate::packed::take_bytes;
 use crate::publish::Span;
-use crate::segment_name::Segment;
+use crate::segment_name::{IMPORTS, Segment};
 use crate::witness::Witnessed;
 
 /// What operators have decided about the recording of one stream.
@@ -76,13 +75,6 @@ impl Decisions {
             has_deleted: broadcasts.iter().any(|it| it.is_deleted),
             broadcasts,
         }
-    }
-
-    /// Adds the evidence of the catalog, which may open segments without a label. The catalog began at the epoch `since`.
-    #[must_use]
-    pub fn with_catalog(mut self, since: Epoch, row: &Recording) -> Self {
-        self.witnessed = self.witnessed.with_catalog(since, row);
-        self
     }
 
     /// The stream's broadcasts in no particular order, including deleted ones.

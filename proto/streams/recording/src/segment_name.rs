@@ -5,6 +5,9 @@ use std::str::FromStr;
 
 use model::{Epoch, MediaTime, RecordMode};
 
+/// An import has its wall time as its epoch. No log grants such an epoch.
+pub(crate) const IMPORTS: Epoch = Epoch(1_000_000_000_000);
+
 /// What the name of a segment says. Names sort by time.
 ///
 /// ```

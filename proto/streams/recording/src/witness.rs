@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use model::Epoch;
 
-use crate::catalog::IMPORTS;
 use crate::publish::Span;
+use crate::segment_name::IMPORTS;
 
 /// Wall times before release 0.4.0, the first that had private channels and hidden sessions. Earlier ones are those of a clock that was not set.
 const BEFORE_PRIVACY_MS: Range<u64> = 1_000_000_000_000..1_798_946_627_000;

@@ -9,7 +9,6 @@ use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{
     FrameId, Manual, RATE, SHORT, describe, flv, frames_in,
 };
-use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_costly, until_ok};
 use serde_json::{Value, json};
@@ -220,7 +219,7 @@ pub(super) fn check_long(server: &Server) {
 
 /// Moves the segments of the long recording from the server's working folder into an archive in `written`.
 pub(super) fn pack_long(folder: &Path, written: &Path) {
-    let mut tar = program("tar", "tar");
+    let mut tar = std::process::Command::new("tar");
     tar.args(["--remove-files", "-czf"])
         .arg(written.join(LONG_ARCHIVE));
     tar.arg("selvage-data/origin-0/recordings/vod")
@@ -229,7 +228,7 @@ pub(super) fn pack_long(folder: &Path, written: &Path) {
 }
 
 pub(super) fn unpack_long(folder: &Path) {
-    let mut tar = program("tar", "tar");
+    let mut tar = std::process::Command::new("tar");
     tar.args(["-xzf", LONG_ARCHIVE]).current_dir(folder);
     Process::spawn("tar", &tar).wait(SOON).well("tar");
 }

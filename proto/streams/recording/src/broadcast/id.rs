@@ -7,7 +7,6 @@
 use model::Epoch;
 
 use super::Broadcast;
-use crate::catalog::Recording;
 
 /// Long IDs have 14 digits, so they are above all epochs and imports, and JavaScript reads them exactly.
 const LONG_IDS: u64 = 10_000_000_000_000;
@@ -53,19 +52,5 @@ impl Broadcast {
         let later = self.epochs.iter().filter(|epoch| **epoch > self.id);
         let all = [self.id].into_iter().chain(later.copied());
         all.filter(|_| !self.has_long_id)
-    }
-
-    /// Gives the broadcast of a running publish a long ID if it needs one. `newest` is the stream's newest row so far, and `listed` is
-    /// the stream's row in the catalog.
-    pub fn choose_id(&mut self, newest: Option<&Self>, listed: &Recording) {
-        let is_stored = newest.is_some_and(|row| (row.id, row.tag) == (self.id, self.tag));
-        self.has_long_id |= if is_stored {
-            // An encoder may return before the catalog of a new log has found the stored segments.
-            listed.has_foreign_publish(self.id)
-        } else {
-            // Nothing tells how far a log went after its backup, so all broadcasts after a restore get long IDs.
-            newest.is_some_and(|row| row.log != self.log || row.has_long_id)
-                || listed.has_foreign_epoch_from(self.id)
-        };
     }
 }

@@ -5,15 +5,16 @@ use std::ops::RangeInclusive;
 use model::Epoch;
 
 use super::{IMPORTS, Rank, Recording};
+use crate::broadcast::Broadcast;
 
 impl Recording {
     /// Whether the row lists a publish to which another log has granted this epoch.
-    pub(crate) fn has_foreign_publish(&self, epoch: Epoch) -> bool {
+    fn has_foreign_publish(&self, epoch: Epoch) -> bool {
         self.foreign_epochs().any(|foreign| foreign == epoch)
     }
 
     /// Whether another log has granted this epoch or a greater one to a recorded publish.
-    pub(crate) fn has_foreign_epoch_from(&self, epoch: Epoch) -> bool {
+    fn has_foreign_epoch_from(&self, epoch: Epoch) -> bool {
         let of_eras = self.eras.iter().map(|era| Epoch(*era.epochs.end()));
         let mut all = of_eras.chain(self.foreign_epochs());
         all.any(|foreign| (epoch..IMPORTS).contains(&foreign))
@@ -36,5 +37,21 @@ impl Recording {
         let exact = exact.filter(|publish| overlaps(publish.span.from_ms, publish.ended_ms));
         // The oldest publishes are not listed one by one. The epoch of any publish names its broadcast, too.
         exact.map(|publish| publish.span.epoch).chain([last]).min()
+    }
+}
+
+impl Broadcast {
+    /// Gives the broadcast of a running publish a long ID if it needs one. `newest` is the stream's newest row so far, and `listed` is
+    /// the stream's row in the catalog.
+    pub fn choose_id(&mut self, newest: Option<&Self>, listed: &Recording) {
+        let is_stored = newest.is_some_and(|row| (row.id, row.tag) == (self.id, self.tag));
+        self.has_long_id |= if is_stored {
+            // An encoder may return before the catalog of a new log has found the stored segments.
+            listed.has_foreign_publish(self.id)
+        } else {
+            // Nothing tells how far a log went after its backup, so all broadcasts after a restore get long IDs.
+            newest.is_some_and(|row| row.log != self.log || row.has_long_id)
+                || listed.has_foreign_epoch_from(self.id)
+        };
     }
 }

@@ -5,6 +5,7 @@ use ledger::tables::{Schema, Tables};
 use model::Epoch;
 
 use super::{IMPORTS, LogStart, Recording};
+use crate::decisions::Decisions;
 use crate::witness::Witnessed;
 
 /// The row that says when the log of this name began. A restore gives the log another name.
@@ -82,13 +83,14 @@ impl Witnessed {
         let stored = tables.get::<Started>("").row;
         stored.map(|row| row.witnessed).unwrap_or_default()
     }
+}
 
-    /// Adds what a catalog that began at the epoch `since` knows about one recording.
-    pub(crate) fn with_catalog(self, since: Epoch, row: &Recording) -> Self {
-        Self {
-            since,
-            doubts_imports: !row.is_blank() && row.floor.keeps < IMPORTS,
-            ..self
-        }
+impl Decisions {
+    /// Adds the evidence of the catalog, which may open segments without a label. The catalog began at the epoch `since`.
+    #[must_use]
+    pub fn with_catalog(mut self, since: Epoch, row: &Recording) -> Self {
+        self.witnessed.since = since;
+        self.witnessed.doubts_imports = !row.is_blank() && row.floor.keeps < IMPORTS;
+        self
     }
 }
