@@ -108,7 +108,7 @@ impl Udp {
             };
             match udp.add("srt", addr, port) {
                 Ok(addr) => udp.srt = Some(addr),
-                // A configuration of 0.3.0 may have turned RTMFP off because another program has this port.
+                // RTMFP may be turned off because another program has this port.
                 Err(error) if listen.srt.is_none() => {
                     let error = node::failure::chain(&error);
                     warn!(

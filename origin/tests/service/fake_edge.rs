@@ -136,7 +136,6 @@ impl Edge {
         let welcome = to_edge::Body::Welcome(v1::Welcome {
             origin: "origin-0".into(),
             members: None,
-            takes_tails: true,
         });
         assert_eq!(edge.next().await.unwrap(), welcome);
         edge

@@ -1,5 +1,5 @@
-//! Matches the messages of two servers by their content, for servers that name no positions: those of other makers, and edges
-//! up to release 0.3.0. The result is wrong if either sequence has a gap.
+//! Matches the messages of two servers by their content, for servers that name no positions, as those of other makers do.
+//! The result is wrong if either sequence has a gap.
 
 use std::collections::VecDeque;
 

@@ -6,7 +6,7 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of, watched};
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{SOON, Viewer, until};
+use selvage_cluster_tests::lab::{SOON, Viewer, ports, until};
 
 use super::{RECORDING, create, fetch, frames_at, segments, send, until_off_air};
 use crate::product::site::{Api, Site};
@@ -20,8 +20,10 @@ const MAKE_PRIVATE: &str = r#"POST /channels/choir {"private":true}"#;
 
 /// An origin, a connected edge, and an edge behind a valve. Both edges have one broadcast in their memory.
 struct Cached {
-    site: Site,
+    _origin: Node,
+    api: Api,
     valve: Valve,
+    near: Node,
     far: Node,
     /// The paths of the broadcast's segments.
     names: Vec<String>,
@@ -29,20 +31,38 @@ struct Cached {
 
 impl Cached {
     fn start() -> Self {
-        let site = Site::start(1, 1);
-        let valve = Valve::before(site.cluster.origins[0].addr);
-        let far = Node::edge(1, &[valve.addr], &[]);
-        record(&site.origins[0], site.public(0));
-        let names = segments(site.public(0), "");
-        for edge in [site.public(0), far.addr] {
+        let addr = ports::free(1)[0];
+        let valve = Valve::before(addr);
+        // An edge would go around the valve to the origin's advertised address.
+        let args = [
+            "--advertise".into(),
+            valve.addr.to_string(),
+            "--admin".into(),
+            ports::any(),
+        ];
+        let mut origin = Node::listening(0, addr, &args);
+        let api = Api {
+            addr: origin.process.listening("origin-0", "admin"),
+            token: String::new(),
+        };
+        let (near, far) = (
+            Node::edge(0, &[addr], &[]),
+            Node::edge(1, &[valve.addr], &[]),
+        );
+        api.until("/overview", |overview| overview["edges"] == 2);
+        record(&api, near.addr);
+        let names = segments(near.addr, "");
+        for edge in [near.addr, far.addr] {
             until("the edge has the broadcast", SOON, || {
                 frames_at(edge, ".flv") == frames_of(1, FRAMES)
             });
             assert_eq!(served(edge, &names).len(), FRAMES as usize);
         }
         Self {
-            site,
+            _origin: origin,
+            api,
             valve,
+            near,
             far,
             names,
         }
@@ -50,7 +70,7 @@ impl Cached {
 
     /// A channel's change gets 503 for as long as the origin knows of an edge that does not confirm it.
     fn acknowledge(&self, change: &str) {
-        let api = &self.site.origins[0];
+        let api = &self.api;
         if change == MAKE_PRIVATE {
             until("the change is acknowledged", SOON, || {
                 api.ask(change).0 == 200
@@ -92,11 +112,7 @@ fn check(change: &str, flow: Flow, kept: u32) {
     cached.valve.set(flow);
     cached.acknowledge(change);
     assert_eq!(served(cached.far.addr, names), [0; 0], "the cut-off edge");
-    assert_eq!(
-        served(cached.site.public(0), names),
-        kept,
-        "the connected edge"
-    );
+    assert_eq!(served(cached.near.addr, names), kept, "the connected edge");
 
     cached.valve.set(Flow::Open);
     until("the edge has returned", SOON, || {
@@ -155,7 +171,7 @@ fn a_resumed_download_gets_no_frame_that_was_trimmed_meanwhile() {
 #[test]
 fn a_cut_off_edge_keeps_its_live_viewers_and_admits_no_stranger_to_a_channel() {
     let cached = Cached::start();
-    let mut encoder = Manual::publish(cached.site.public(0), "choir");
+    let mut encoder = Manual::publish(cached.near.addr, "choir");
     let viewer = Viewer::play(cached.far.addr, "live", "choir");
     let has = |number| watched(&viewer).contains(&FrameId { session: 2, number });
     encoder.send(2, 0..100);

@@ -387,16 +387,20 @@ fn a_long_recording_gets_its_copies_and_answers_say_what_they_lack() {
     site.cluster.edges[0].start_again();
     let edge = site.cluster.edges[0].addr;
     let why = Some("unknown segments: an origin does not answer");
-    until("the edge has the first minute", PLAYER, || {
-        let file = Request::new("GET", &format!("{RECORDING}.flv?to=120")).send(edge);
-        file.is_ok_and(|it| {
-            frames_in(&it.body) == frames(1, 0..60)
-                && get(edge, "/sessions.json")
-                    .text()
-                    .contains(r#""seconds":60"#)
-        })
+    // The origins answer with 503 while they index their changed folders.
+    let [_, _, file, playlist] = until_costly("the edge has the first minute", PLAYER, || {
+        let send = |rest| {
+            Request::new("GET", &format!("{RECORDING}{rest}"))
+                .send(edge)
+                .ok()
+        };
+        let [part, list, file, playlist] =
+            [".flv?to=120", "/sessions.json", ".flv", "/index.m3u8"].map(send);
+        let all = [part?, list?, file?, playlist?];
+        let has_minute = frames_in(&all[0].body) == frames(1, 0..60)
+            && all[1].text().contains(r#""seconds":60"#);
+        (has_minute && all.iter().all(|response| response.status == 200)).then_some(all)
     });
-    let (file, playlist) = (get(edge, ".flv"), get(edge, "/index.m3u8"));
     assert_eq!(frames_in(&file.body), frames(1, 0..60));
     for response in [&file, &playlist] {
         assert_eq!(response.header("selvage-omitted"), why);

@@ -133,9 +133,7 @@ fn write_data(launch: Launch, written: &Path) {
     channel::write(&server, written);
     broadcasts::write(&server, written);
     server.admin(&format!("backup {}", written.join(BACKUP).display()));
-    broadcasts::import_long(&server);
     let folder = server.stop();
-    broadcasts::pack_long(folder.path(), written);
     copy(
         &folder.path().join("selvage-data"),
         &written.join("selvage-data"),
@@ -150,7 +148,8 @@ fn opens_whole(written: &Path) {
     copy(written, folder.path()).unwrap();
     let has_backup = !written.ends_with("0.3.0");
     let has_broadcasts = has_backup && !written.ends_with("0.4.0");
-    if has_broadcasts {
+    let has_index = written.ends_with("0.5.0");
+    if has_index {
         broadcasts::unpack_long(folder.path());
     }
     let read = |folder: &Path, name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
@@ -177,8 +176,10 @@ fn opens_whole(written: &Path) {
             }
         }
     }
-    if has_broadcasts {
+    if has_index {
         broadcasts::check_long(&server);
+    }
+    if has_broadcasts {
         broadcasts::check_labels(written);
     }
 

@@ -164,7 +164,6 @@ impl Session {
         self.send(to_edge::Body::Welcome(v1::Welcome {
             origin: self.id.to_string(),
             members: self.hub.links().members().filter(|_| hello.wants_members),
-            takes_tails: true,
         }));
         if hello.wants_members {
             self.hub.links().follow_members(self.link);

@@ -132,7 +132,7 @@ impl Content {
         let first = self.frames.partition_point(|item| item.at.seq < from);
         let frames = self.frames[first..].iter().map(|it| &it.frame);
         let end = MediaTime(segment.time.0.saturating_add(segment.duration_ms));
-        segment::film::whole(&self.context_at(first), frames, Some(end))
+        segment::mp4_file::whole(&self.context_at(first), frames, Some(end))
     }
 
     /// Where decoders can begin, to show what is at `time`: the index of the last key frame until then. `from` is the

@@ -12,7 +12,7 @@ mod tags;
 mod version;
 
 use bytes::Bytes;
-use segment::film::{Excerpt, Film, Fragmented, Omitted, Samples};
+use segment::mp4_file::{Excerpt, Fragmented, Indexer, Omitted, Samples};
 
 pub use self::planned::Plan;
 pub use self::sent::Sent;
@@ -38,7 +38,7 @@ pub enum Format {
 #[derive(Clone, Debug)]
 pub struct Exporter {
     format: Format,
-    film: Film,
+    indexer: Indexer,
     flv: Index,
     /// All segments. Their places are those in the FLV file.
     reels: Vec<Reel>,
@@ -113,7 +113,7 @@ impl Exporter {
     pub fn new(format: Format) -> Self {
         Self {
             format,
-            film: Film::default(),
+            indexer: Indexer::default(),
             flv: Index::default(),
             reels: Vec::new(),
         }
@@ -127,7 +127,7 @@ impl Exporter {
     /// Bytes that it takes in memory.
     #[must_use]
     pub fn memory(&self) -> usize {
-        self.film.memory() + size_of_val(&self.reels[..]) + size_of_val(&self.flv.keys[..])
+        self.indexer.memory() + size_of_val(&self.reels[..]) + size_of_val(&self.flv.keys[..])
     }
 
     /// Adds the next segment.
@@ -136,7 +136,7 @@ impl Exporter {
         let mut context = Context::default();
         match self.format {
             Format::Flv => context = self.flv.push(&excerpt),
-            Format::Mp4 => self.film.push(&excerpt),
+            Format::Mp4 => self.indexer.push(&excerpt),
         }
         self.reels.push(Reel {
             entry: *entry,
@@ -150,7 +150,7 @@ impl Exporter {
     /// The files.
     #[must_use]
     pub fn finish(self) -> Export {
-        let (files, omitted) = self.film.finish();
+        let (files, omitted) = self.indexer.finish();
         let files = match self.format {
             Format::Flv => {
                 let layout = Layout::Tags(self.flv.begin_ms);

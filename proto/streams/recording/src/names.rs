@@ -1,6 +1,6 @@
 //! The names of recording segments in HLS playlists: `STEM.FROMr`.
 //!
-//! The `r` has no meaning, but release 0.3.0 refuses some names without it. Playlists of release 0.2.0 lack it.
+//! The `r` has no meaning, and is optional. It stays so that all edges of a cluster use the same names.
 
 use crate::segment_name::Segment;
 use crate::timeline::Entry;

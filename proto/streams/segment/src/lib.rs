@@ -26,7 +26,6 @@ mod cutter;
 pub mod data;
 mod draft;
 mod ending;
-pub mod film;
 pub mod format;
 mod fragment;
 #[cfg(feature = "fuzzing")]
@@ -35,6 +34,7 @@ pub mod fuzzing;
 pub mod inventory;
 pub mod limits;
 mod mapping;
+pub mod mp4_file;
 pub mod multivariant;
 mod name;
 mod packager;

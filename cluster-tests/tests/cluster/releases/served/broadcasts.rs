@@ -1,14 +1,12 @@
 //! What releases from 0.5.0 on store: the broadcasts of the public channel `choir` with their labels and a chat, the durable state of a
-//! script, and a recording that is long enough for an index.
+//! script, and in the stored folder of 0.5.0 an imported recording that is long enough for an index.
 
 use std::fs;
 use std::path::Path;
 
 use selvage_cluster_tests::lab::field::copy;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::numbered::{
-    FrameId, Manual, RATE, SHORT, describe, flv, frames_in,
-};
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, SHORT, describe, frames_in};
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_costly, until_ok};
 use serde_json::{Value, json};
@@ -28,7 +26,6 @@ const LABELLED_PRIVATE: u32 = 26;
 /// The session of the long recording. Each of its segments has one key frame.
 const LONG: u32 = 27;
 const LONG_SEGMENTS: u32 = 2_010;
-const SEGMENT_MS: u32 = 6_000;
 
 /// The archive with the segments of the long recording, which are too many files for a repository.
 const LONG_ARCHIVE: &str = "long.tar.gz";
@@ -157,53 +154,18 @@ pub(super) fn check_labels(written: &Path) {
         .until("/broadcasts?stream=live/choir", |listed| {
             listed["broadcasts"][4].is_object()
         });
-    assert_eq!(listed["broadcasts"][0]["visibility"], "private", "{listed}");
+    let labelled = &listed["broadcasts"][0];
+    assert_eq!(
+        [&labelled["visibility"], &labelled["unhidden_visibility"]],
+        ["hidden", "private"],
+        "{listed}"
+    );
     let shown = frames_in(&server.get("/recordings/live/choir.flv").body);
     assert!(
         shown.iter().all(|frame| frame.session != LABELLED_PRIVATE),
         "{}",
         describe(&shown)
     );
-}
-
-/// Imports `vod/long`, and waits for its index.
-pub(super) fn import_long(server: &Server) {
-    let all = flv(LONG, LONG_SEGMENTS * RATE);
-    let (header, mut rest) = all.split_at(13);
-    let tags = std::iter::from_fn(|| {
-        let length = u32::from_be_bytes(*rest.first_chunk()?) & 0xff_ffff;
-        rest.split_off(..11 + length as usize + 4)
-    });
-    let mut file = header.to_vec();
-    // The first of these tags is the configuration.
-    for (index, tag) in (0_u32..).zip(tags.filter(|tag| tag[11] == 0x17)) {
-        let time = (index.saturating_sub(1) * SEGMENT_MS)
-            .rotate_left(8)
-            .to_be_bytes();
-        file.extend([&tag[..4], &time, &tag[8..]].concat());
-    }
-    fs::write(server.folder.path().join("long.flv"), file).unwrap();
-    let mut import = server.launch.command();
-    import.args([
-        "record",
-        "import",
-        "long.flv",
-        "vod/long",
-        "--admin",
-        &server.admin,
-    ]);
-    Process::spawn("import", import.current_dir(&server.folder))
-        .wait(PLAYER * 3)
-        .well("import");
-    check_long(server);
-    let indexes = server
-        .folder
-        .path()
-        .join("selvage-data/origin-0/recordings/.selvage/indexes");
-    until("the recording has an index", PLAYER, || {
-        let mut all = fs::read_dir(&indexes).into_iter().flatten().flatten();
-        all.any(|index| index.path().join(recording::index::HEAD).exists())
-    });
 }
 
 pub(super) fn check_long(server: &Server) {
@@ -215,16 +177,6 @@ pub(super) fn check_long(server: &Server) {
     until_costly("the long recording is whole", PLAYER, || {
         (frames_in(&server.get("/recordings/vod/long.flv").body) == all).then_some(())
     });
-}
-
-/// Moves the segments of the long recording from the server's working folder into an archive in `written`.
-pub(super) fn pack_long(folder: &Path, written: &Path) {
-    let mut tar = std::process::Command::new("tar");
-    tar.args(["--remove-files", "-czf"])
-        .arg(written.join(LONG_ARCHIVE));
-    tar.arg("selvage-data/origin-0/recordings/vod")
-        .current_dir(folder);
-    Process::spawn("tar", &tar).wait(SOON).well("tar");
 }
 
 pub(super) fn unpack_long(folder: &Path) {

@@ -6,7 +6,7 @@
 use bytes::{BufMut as _, Bytes, BytesMut};
 use flv::file::Writer;
 use flv::limits::TAG_FORMAT_MAX;
-use segment::film::{Excerpt, Fragmented, Survey};
+use segment::mp4_file::{Excerpt, Fragmented, Survey};
 
 use super::tags::{Context, Index, TAG_MIN};
 use super::{Body, Export, File, Format, Layout, Reel, excerpt, signed};

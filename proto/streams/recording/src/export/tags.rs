@@ -6,7 +6,7 @@ use amf::Value;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use flv::file::{Tag, Writer};
 use model::{Class, Frame, Kind, MediaTime, Slot};
-use segment::film::Excerpt;
+use segment::mp4_file::Excerpt;
 
 use crate::limits::KEYS_MAX;
 use crate::metadata;

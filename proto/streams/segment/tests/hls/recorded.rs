@@ -1,7 +1,7 @@
 //! Recording segments of release 0.2.0, whose cuts have no layout.
 
 use model::{Class, Frame, MediaTime};
-use selvage_segment::film::whole;
+use selvage_segment::mp4_file::whole;
 use selvage_segment::{Cut, Cutter};
 
 use crate::packing::publish;

@@ -1,4 +1,4 @@
-//! MP4 files of recordings: with an index of every frame ([`Film`]), or with fragments ([`Survey`]).
+//! MP4 files of recordings: with an index of every frame ([`Indexer`]), or with fragments ([`Survey`]).
 //!
 //! A file has at most one video track and one audio track. A recording becomes several files if a track changes in a way
 //! that players do not follow: see `codecs::fit`.
@@ -37,7 +37,7 @@ pub struct Excerpt<'a> {
 
 /// Makes the indexes of the MP4 files of a recording. The media of a file follows its index, frame by frame.
 #[derive(Clone, Debug, Default)]
-pub struct Film {
+pub struct Indexer {
     router: Router,
     drafts: Vec<Draft>,
     excerpts: usize,
@@ -108,7 +108,7 @@ pub struct Samples {
     insertions: Vec<Insertion>,
 }
 
-impl Film {
+impl Indexer {
     /// Bytes that the indexes take in memory.
     #[must_use]
     pub fn memory(&self) -> usize {
