@@ -47,7 +47,7 @@ pub(crate) enum Command {
     End(Named),
     /// Stop recording a broadcast. It stays on air, and later broadcasts are recorded as before.
     #[command(
-        after_help = "The stop also holds after a reconnect, for a backup encoder and after a restart."
+        after_help = "The stop also holds after a lost connection, for a backup encoder and after a restart."
     )]
     StopRecording(Named),
     /// Set the part of the recording that viewers get. Without flags, they get all of it again.

@@ -196,7 +196,6 @@ async fn run(flags: &Flags, settings: Settings, restart: &Restart) -> Result<(),
     if let Some(path) = settings.own_token() {
         welcome::make_token(&path)?;
     }
-    origin.set_local_address(address.clone());
     origin.set_only_origin();
     let origins = edge::Origins::Given(vec![address.into()]);
     let built = Edge::build(settings.edge.value.clone(), origins, &drain).await;

@@ -4,7 +4,7 @@ mod run;
 
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use model::{NameError, NodeId, OriginId};
@@ -272,17 +272,6 @@ impl Origin {
             AddressBook::new(discovery.founders.clone()),
             client,
         );
-        if let Some(mut addr) = grpc_addr.filter(|addr| addr.ip().is_unspecified()) {
-            addr.set_ip(if addr.is_ipv4() {
-                Ipv4Addr::LOCALHOST.into()
-            } else {
-                Ipv6Addr::LOCALHOST.into()
-            });
-            addr.to_string()
-                .parse()
-                .into_iter()
-                .for_each(|it| raft.addresses().set_local(it));
-        }
         let (lead_sender, lead) = watch::channel(Leadership::default());
         metrics::of_raft(&metrics, &raft, &lead);
         let raft_task = RaftTask {
@@ -354,11 +343,6 @@ impl Origin {
     /// Follows the configuration file. An origin reloads nothing, so every change is a problem until a restart.
     pub fn follow(&mut self, file: Followed<()>) {
         self.followed = Some(file.follow(&[], &self.problems));
-    }
-
-    /// Names the address of a listener in this process. The origin reads its own recordings there.
-    pub fn set_local_address(&self, address: Address) {
-        self.raft.addresses().set_local(address);
     }
 
     /// See [`Hub::set_only_origin`].

@@ -172,8 +172,7 @@ impl Library {
         segment: &Segment,
         account: &Account,
     ) -> Result<Loaded, Missing> {
-        let generation = settings::erasure::generation(&self.0.settings.tables(), key);
-        let place = (key.clone(), generation, *segment);
+        let place = (key.clone(), self.generation(key), *segment);
         let reserved = self.0.segments.reserve(&place, account)?;
         if reserved.loaded().is_none() {
             // The task keeps the permit if the viewer leaves: the origin goes on reading.

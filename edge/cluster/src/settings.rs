@@ -36,6 +36,12 @@ impl Settings {
         Some(leased.await.ok()?.ok()?.tables.clone())
     }
 
+    /// Waits for a new copy, or for at most the pause between two renewals. The wait begins with the call.
+    pub fn changed(&self) -> impl Future<Output = ()> + use<> {
+        let mut states = self.0.subscribe();
+        async move { drop(tokio::time::timeout(settings::lease::RENEW_EVERY, states.changed()).await) }
+    }
+
     /// The fingerprint of the admin token of the origin that has renewed the lease last. Empty if that origin has no token.
     pub fn origin_token(&self) -> Bytes {
         self.0.borrow().origin_token.clone()

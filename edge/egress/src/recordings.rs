@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use api::ApiReply;
-use model::StreamKey;
+use model::{LogIndex, StreamKey};
 use node::budget::{Need, Permit};
 use recording::broadcast::Part;
 use recording::{Entry, Format, Segment, Timeline, Version};
@@ -48,8 +48,44 @@ impl Recordings {
             .ok_or(Missing::Gone)
     }
 
-    /// Whether the grant is known to open all frames of these entries. No operator hides a part of a VOD file, so it needs no lease.
-    pub async fn withholds_none(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {
+    /// The moment before media is loaded, for [`Self::until_withdrawn`].
+    pub fn generation(&self, stream: &StreamKey) -> LogIndex {
+        self.0.generation(stream)
+    }
+
+    /// Waits until the grant may no longer open the frames of these entries, which were loaded in this generation.
+    pub async fn until_withdrawn(
+        &self,
+        grant: &Grant<Play>,
+        entries: &[Entry],
+        mut generation: LogIndex,
+    ) {
+        loop {
+            let (changed, now) = (self.0.changed(), self.generation(grant.stream()));
+            // Streams share generations, so only a listing tells whether this recording was erased.
+            let is_erased = std::mem::replace(&mut generation, now) != now
+                && !self.has_first(grant, entries).await;
+            if is_erased || !self.withholds_none(grant, entries).await {
+                return;
+            }
+            changed.await;
+        }
+    }
+
+    async fn has_first(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {
+        let found = self.find_newest(grant).await;
+        let has = |first: &Entry| {
+            let mut listed = found.newest.entries().iter().map(|entry| entry.segment);
+            listed.any(|other| {
+                other.epoch == first.segment.epoch
+                    && (other.first..other.next).contains(&first.from)
+            })
+        };
+        entries.first().is_some_and(has)
+    }
+
+    /// No operator hides a part of a VOD file, so that needs no lease.
+    async fn withholds_none(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {
         for entry in entries {
             match self.check(grant, entry).await {
                 Ok(()) => {}

@@ -10,7 +10,9 @@ use std::time::Duration;
 use access::gate::Knowledge;
 use fabric::v1::access_client::AccessClient;
 use fabric::v1::settings_client::SettingsClient;
-use fabric::v1::{AccessBan, AccessChanged, SettingsHolder, SettingsRows, SettingsWanted};
+use fabric::v1::{
+    AccessBan, AccessChanged, SettingsHolder, SettingsLease, SettingsRows, SettingsWanted,
+};
 use futures_util::stream::BoxStream;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use ledger::tables::Path;
@@ -163,24 +165,23 @@ impl Follower {
             let (asked, edge) = (Instant::now(), self.setup.edge.to_string());
             let renewal = async {
                 let lease = match client.renew(SettingsHolder { edge }).await {
-                    Err(status) if status.code() == Code::Unimplemented => return Ok(None),
+                    Err(status) if status.code() == Code::Unimplemented => SettingsLease::default(),
                     answer => answer?.into_inner(),
                 };
                 let _ = received
                     .wait_for(|position| *position >= lease.position)
                     .await;
-                Ok::<_, Failure>(Some(lease))
+                Ok::<_, Failure>(lease)
             };
             let renewal = tokio::time::timeout(RENEW_TIMEOUT, renewal).await;
-            match renewal.map_err(|_| "the origin does not renew the lease in time")?? {
-                Some(lease) if lease.position > 0 => {
-                    refusals = 0;
-                    self.gate
-                        .leased_settings()
-                        .renew(asked, lease.token_fingerprint);
-                }
-                Some(_) => refusals += 1,
-                None => {}
+            let lease = renewal.map_err(|_| "the origin does not renew the lease in time")??;
+            if lease.position > 0 {
+                refusals = 0;
+                self.gate
+                    .leased_settings()
+                    .renew(asked, lease.token_fingerprint);
+            } else {
+                refusals += 1;
             }
             self.gate.note_contact(asked);
             tokio::time::sleep_until(asked + RENEW_EVERY).await;

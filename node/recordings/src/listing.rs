@@ -26,7 +26,13 @@ impl Reader {
         (wanted, in_full): (&Wanted, bool),
         rows: &Decisions,
     ) -> Listing {
-        let known = &*before.timeline;
+        // An outdated index may have named segments that are gone.
+        let nothing = Timeline::default();
+        let known = if before.state.is_indexing {
+            &nothing
+        } else {
+            &*before.timeline
+        };
         let ask = async |since_ms| {
             let wanted = Wanted {
                 walls: since_ms..u64::MAX,

@@ -12,6 +12,10 @@ const EXPECTED_BYTES: &str = "a size such as 65536, 256KiB, 4MiB or 1GB";
 
 /// Reads `250ms`, `5s`, `1.5s`, `2m`, `1h 30m`, `3d`, and `0`, which needs no unit.
 pub fn parse_duration(text: &str) -> Option<Duration> {
+    // A capital M would mean months, but is more likely a mistyped minute.
+    if text.contains('M') {
+        return None;
+    }
     // Timers resolve nothing finer than a microsecond. The bound keeps a sum with an `Instant` from overflowing.
     let micros = humantime::parse_duration(text).ok()?.as_micros();
     Some(Duration::from_micros(micros.try_into().ok()?))

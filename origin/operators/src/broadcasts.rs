@@ -201,7 +201,12 @@ impl Broadcasts {
         let edited = |row: &mut Broadcast| row.edit(edit, view.log, now_ms());
         let row = self.change_row(key, &found.row, &edited).await?;
         info!(stream = %key, broadcast = found.id.0, visibility = ?row.visibility(), "a broadcast is changed");
-        self.reports.until_leases_follow().await;
+        if edit.is_hidden.or(edit.is_private).is_some() || edit.trim.is_some() {
+            self.reports.until_leases_follow().await;
+        } else {
+            // A title closes nothing, so it does not wait for an edge that is cut off.
+            self.reports.unconfirmed().await;
+        }
         Ok(Found { row, ..found })
     }
 

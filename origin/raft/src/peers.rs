@@ -131,7 +131,7 @@ impl AddressBook {
         self.lock().local = Some(address);
     }
 
-    /// Where this origin can call itself if it advertises no address.
+    /// The pipe by which this origin calls itself. Its advertised address may be unreachable from here.
     pub fn local(&self) -> Option<Address> {
         self.lock().local.clone()
     }

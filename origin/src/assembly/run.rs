@@ -196,6 +196,12 @@ impl Origin {
         }));
         let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
         reporting.spawn(node::task::boxed(media.clone().serve_direct(direct_links)));
+        let (local, pipe) = node::link::duplex(raft.name());
+        raft.addresses().set_local(local);
+        let incoming = futures_util::stream::select(
+            listener.incoming(),
+            node::link::Listener::duplex(pipe).incoming(),
+        );
         let member = raft.clone();
         let grpc = node::link::server(&config.link)
             .layer(node::telemetry::Extract)
@@ -231,7 +237,7 @@ impl Origin {
             .add_service(reports.server())
             .add_service(access.server())
             .add_service(following.server())
-            .serve_with_incoming_shutdown(listener.incoming(), stopped.draining());
+            .serve_with_incoming_shutdown(incoming, stopped.draining());
         tokio::pin!(grpc);
         let shutdown = Shutdown {
             id,

@@ -4,11 +4,13 @@ use std::net::SocketAddr;
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of, watched};
+use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{SOON, Viewer, ports, until};
+use selvage_cluster_tests::lab::{SOON, Viewer, ports, until, until_some};
 
-use super::{RECORDING, create, fetch, frames_at, segments, send, until_off_air};
+use super::{RECORDING, create, frames_at, segments, send, until_off_air};
 use crate::product::site::{Api, Site};
 
 const FRAMES: u32 = 300;
@@ -16,6 +18,7 @@ const FRAMES: u32 = 300;
 const HIDE: &str = r#"POST /broadcasts/latest?stream=live/choir {"visibility":"hidden"}"#;
 const TRIM: &str = r#"POST /broadcasts/latest/trim?stream=live/choir {"from_ms":0,"to_ms":3000}"#;
 const DELETE: &str = "DELETE /broadcasts/latest?stream=live/choir";
+const ERASE: &str = "DELETE /recordings/live/choir";
 const MAKE_PRIVATE: &str = r#"POST /channels/choir {"private":true}"#;
 
 /// An origin, a connected edge, and an edge behind a valve. Both edges have one broadcast in their memory.
@@ -95,7 +98,15 @@ fn record(api: &Api, edge: SocketAddr) {
 fn served(edge: SocketAddr, names: &[String]) -> Vec<u32> {
     let paths = names.iter().map(String::as_str).chain([".flv"]);
     let bodies = std::thread::scope(|scope| {
-        let asked = Vec::from_iter(paths.map(|path| scope.spawn(move || fetch(edge, path))));
+        // An edge closes the connection of a viewer whose grant ends.
+        let get = move |path| {
+            Request::new("GET", &format!("{RECORDING}{path}"))
+                .send(edge)
+                .ok()?
+                .into_success()
+                .ok()
+        };
+        let asked = Vec::from_iter(paths.map(|path| scope.spawn(move || get(path))));
         Vec::from_iter(asked.into_iter().filter_map(|body| body.join().unwrap()))
     });
     let frames = bodies.iter().flat_map(|body| frames_in(body));
@@ -144,12 +155,57 @@ fn a_deleted_broadcast_leaves_an_edge_whose_connections_are_refused() {
 
 #[test]
 fn a_deleted_recording_leaves_an_edge_whose_connections_hang() {
-    check("DELETE /recordings/live/choir", Flow::Blocked, 0);
+    check(ERASE, Flow::Blocked, 0);
 }
 
 #[test]
 fn a_private_channel_leaves_an_edge_whose_connections_are_refused() {
     check(MAKE_PRIVATE, Flow::Closed, 0);
+}
+
+#[test]
+fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.origins[0], site.public(0));
+    let link = create(api, false);
+    let get = |name: &str| {
+        Request::new("GET", &format!("/live/choir/{name}"))
+            .send(edge)
+            .unwrap()
+    };
+    for (session, change) in (1..).zip([HIDE, TRIM, DELETE, ERASE]) {
+        let mut encoder = Manual::publish(edge, "choir");
+        send(&mut encoder, (edge, &link), session, 0..FRAMES);
+        let mut next = FRAMES;
+        let name = until_some("live HLS has a segment of this broadcast", SOON, || {
+            encoder.send(session, next..next + 10);
+            next += 10;
+            let playlist = get("index.m3u8").text();
+            let name = playlist.lines().rfind(|line| line.ends_with(".m4s"))?;
+            let frames = frames_in(&get(name).body);
+            (frames.last()?.session == session).then(|| name.to_owned())
+        });
+        encoder.finish();
+        until_off_air(api);
+        api.must("POST /broadcasts/latest/end?stream=live/choir {}");
+        assert_eq!(get(&name).status, 200);
+        api.must(change);
+        assert_eq!(frames_in(&get(&name).body), [], "{change}");
+    }
+}
+
+#[test]
+fn a_player_loses_the_segment_that_it_has_loaded() {
+    for change in [HIDE, ERASE] {
+        let site = Site::start(1, 1);
+        record(&site.origins[0], site.public(0));
+        let mut player = NetStream::connect(site.public(0));
+        player.say("play", &[Amf::text("choir"), Amf::Number(0.0)]);
+        player.until("Play.Start");
+        player.picture();
+        site.origins[0].must(change);
+        player.until("Play.Failed");
+    }
 }
 
 #[test]
@@ -177,14 +233,14 @@ fn a_cut_off_edge_keeps_its_live_viewers_and_admits_no_stranger_to_a_channel() {
     encoder.send(2, 0..100);
     until("the viewer watches", SOON, || has(99));
     let live = || {
-        Request::new("GET", "/hls/live/choir/index.m3u8")
+        Request::new("GET", "/live/choir/index.m3u8")
             .send(cached.far.addr)
             .unwrap()
             .status
     };
 
     cached.valve.set(Flow::Closed);
-    cached.acknowledge(r#"POST /broadcasts/latest?stream=live/choir {"title":"Easter"}"#);
+    cached.acknowledge(HIDE);
     assert_eq!(live(), 503);
 
     cached.valve.set(Flow::Open);

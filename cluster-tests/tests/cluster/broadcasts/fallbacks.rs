@@ -49,6 +49,7 @@ fn a_broadcast_leaves_the_fallback_when_it_is_hidden_deleted_or_too_private() {
     for change in [
         r#"POST /broadcasts/ID?stream=live/choir {"visibility":"hidden"}"#,
         "DELETE /broadcasts/ID?stream=live/choir",
+        "DELETE /recordings/live/choir",
         r#"POST /channels/choir {"private":false}"#,
     ] {
         let folder = tempfile::tempdir().unwrap();

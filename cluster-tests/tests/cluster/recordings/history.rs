@@ -398,7 +398,7 @@ fn a_long_recording_gets_its_copies_and_answers_say_what_they_lack() {
             [".flv?to=120", "/sessions.json", ".flv", "/index.m3u8"].map(send);
         let all = [part?, list?, file?, playlist?];
         let has_minute = frames_in(&all[0].body) == frames(1, 0..60)
-            && all[1].text().contains(r#""seconds":60"#);
+            && all[1].text().contains(r#""seconds":60,"#);
         (has_minute && all.iter().all(|response| response.status == 200)).then_some(all)
     });
     assert_eq!(frames_in(&file.body), frames(1, 0..60));

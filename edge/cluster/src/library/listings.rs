@@ -29,8 +29,7 @@ const PREPARING_TIMEOUT: Duration = Duration::from_secs(20);
 /// How often the origins are asked meanwhile.
 const PREPARING_AGAIN: Duration = Duration::from_millis(200);
 
-const UNCONFIRMED: &str =
-    "this server has lost the majority of the origins, and cannot tell who may watch: try again";
+const UNCONFIRMED: &str = "this server cannot tell who may watch, because the origins lack a majority or are not updated yet: try again";
 
 /// Locked while the origins are asked, so that other viewers wait for the same answer.
 type Slot = Arc<tokio::sync::Mutex<Option<Known>>>;

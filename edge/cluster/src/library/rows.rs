@@ -51,6 +51,16 @@ impl Library {
         Some(self.0.rows.of(&self.0.settings.confirmed().await?, key))
     }
 
+    /// See [`settings::erasure::generation`].
+    pub fn generation(&self, key: &StreamKey) -> LogIndex {
+        settings::erasure::generation(&self.0.settings.tables(), key)
+    }
+
+    /// See [`Settings::changed`](crate::settings::Settings::changed).
+    pub fn changed(&self) -> impl Future<Output = ()> + use<> {
+        self.0.settings.changed()
+    }
+
     /// The frames of a segment that an audience may get.
     pub async fn part_for(
         &self,

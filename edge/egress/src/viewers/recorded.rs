@@ -284,6 +284,11 @@ impl Recorded {
 
     // ----- the library
 
+    /// The entry of the segment that is being sent, or loaded.
+    pub fn entry(&self) -> Option<recording::Entry> {
+        self.player.entry()
+    }
+
     /// The library has, or has not, loaded a segment.
     pub fn handle_content(&mut self, key: &StreamKey, segment: &Segment, loaded: Option<Loaded>) {
         if self.grant.stream() == key {

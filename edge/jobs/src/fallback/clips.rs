@@ -31,7 +31,7 @@ use edge_observe::trace::Fault;
 
 /// Bytes of an image file.
 const IMAGE_BYTES_MAX: usize = 16 << 20;
-/// How often a job checks that viewers may still get the recording in its clip, and that its picture is the channel's.
+/// How often a job checks that its clip is still in use, and that its picture is the channel's.
 const RECHECK_EVERY: Duration = Duration::from_secs(2);
 /// The pauses after a clip could not be made.
 const PAUSES: Backoff = Backoff {
@@ -121,12 +121,22 @@ fn picture_for(job: &Job, content: Content) -> Option<Picture> {
 
 async fn insist((job, content): (&Job, Content), format: Format, ready: &Ready) -> Infallible {
     loop {
+        let (recordings, file) = (&job.context.recordings, &job.rule.definition.slate.file);
+        let granted = || grant(&job.context, file, &job.stream).ok();
+        let generation = granted().map(|grant| recordings.generation(grant.stream()));
         boxed(prepare_at_last((job, content), format, ready)).await;
         let Some(clip) = ready.borrow().clone().filter(|it| !it.made_of.is_empty()) else {
             break;
         };
-        while !clip.is_withdrawn() && boxed(is_still_open(job, &clip)).await {
-            let _ = timeout(RECHECK_EVERY, audience_changed(job)).await;
+        while !clip.is_withdrawn() {
+            let Some((grant, generation)) = granted().zip(generation) else {
+                return pending().await;
+            };
+            tokio::select! {
+                () = boxed(recordings.until_withdrawn(&grant, &clip.made_of, generation)) => break,
+                () = audience_changed(job) => {}
+                () = async { while !clip.is_withdrawn() { sleep(RECHECK_EVERY).await; } } => {}
+            }
         }
         clip.is_withdrawn.store(true, Ordering::Relaxed);
         ready.send_replace(None);
@@ -144,16 +154,6 @@ async fn audience_changed(job: &Job) {
     while audience() == before {
         sleep(super::LOOK_EVERY).await;
     }
-}
-
-async fn is_still_open(job: &Job, clip: &Prepared) -> bool {
-    let Ok(grant) = grant(&job.context, &job.rule.definition.slate.file, &job.stream) else {
-        return true;
-    };
-    job.context
-        .recordings
-        .withholds_none(&grant, &clip.made_of)
-        .await
 }
 
 async fn prepare_at_last((job, content): (&Job, Content), format: Format, ready: &Ready) {

@@ -33,6 +33,8 @@ const LIVE_AGAIN: Duration = Duration::from_millis(500);
 /// How often a recording is looked at that is played to its end while it grows.
 const GROW_EVERY: Duration = Duration::from_secs(1);
 
+const WITHDRAWN: &str = "This part of the recording is no longer available.";
+
 impl Client {
     /// Looks for a recording, and calls `go_on` unless the client has withdrawn its request.
     pub(super) fn look_up(
@@ -56,6 +58,7 @@ impl Client {
         let client = Rc::downgrade(self);
         let recordings = self.context.settings.recordings.clone();
         node::task::spawn_local(async move {
+            let generation = recordings.generation(grant.stream());
             let content = loop {
                 let loaded = recordings.load(&grant, &segment).await;
                 // A segment that is gone may have been replaced by a longer one.
@@ -74,14 +77,37 @@ impl Client {
                     loaded => break loaded.ok(),
                 }
             };
-            let Some(client) = client.upgrade() else {
+            let is_loaded = content.is_some();
+            let Some(own) = client.upgrade() else {
                 return;
             };
-            client.update(|state, _| {
+            own.update(|state, _| {
                 if let Some(Role::Recorded(play)) = state.streams.get_mut(&id) {
                     play.handle_content(grant.stream(), &segment, content);
                 }
             });
+            drop(own);
+            // An operator may close the segment while it is being sent.
+            let sent = || {
+                let entry = client.upgrade()?.entry_of(id, &grant)?;
+                (is_loaded && entry.segment == segment).then_some(entry)
+            };
+            let Some(entries) = sent().map(|entry| [entry]) else {
+                return;
+            };
+            let has_passed = async {
+                while sent().is_some() {
+                    tokio::time::sleep(GROW_EVERY).await;
+                }
+            };
+            tokio::select! {
+                () = has_passed => {}
+                () = recordings.until_withdrawn(&grant, &entries, generation) => {
+                    if let Some(own) = sent().and_then(|_| client.upgrade()) {
+                        own.update(|state, now| state.give_up(&own, id, WITHDRAWN, now));
+                    }
+                }
+            }
         });
     }
 
@@ -107,6 +133,14 @@ impl Client {
                 }
             }
         });
+    }
+
+    /// The entry that a message stream plays of this grant's recording.
+    fn entry_of(&self, id: StreamId, grant: &Grant<Play>) -> Option<recording::Entry> {
+        match self.state.borrow().streams.get(&id)? {
+            Role::Recorded(play) if play.grant().is(grant) => play.entry(),
+            Role::Recorded(_) | Role::Playing(_) | Role::Publishing(_) => None,
+        }
     }
 
     /// Whether a message stream still plays the recording of this grant.
@@ -274,7 +308,7 @@ impl State {
         )
     }
 
-    /// Ends a play of a live stream, and tells the client why.
+    /// Ends a play, and tells the client why.
     pub(super) fn give_up(&mut self, own: &Rc<Client>, id: StreamId, why: &str, now: Instant) {
         if self.ending.is_some() {
             return;

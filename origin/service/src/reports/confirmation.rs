@@ -74,12 +74,10 @@ impl Reports {
             join_all(writes.into_iter().map(|write| raft.write(write))).await;
         };
         loop {
-            let retired = lease::remove_retired(&raft.tables());
-            tokio::time::sleep(lease::LAPSED_AFTER).await;
+            tokio::time::sleep(lease::RENEW_EVERY).await;
             if !self.0.sources.lead.borrow().here || self.is_behind().await {
                 continue;
             }
-            store(retired).await;
             let view = self.view_now().await;
             let present = view
                 .edges()
@@ -89,6 +87,11 @@ impl Reports {
                 !present.contains(edge)
             }))
             .await;
+            let retired = lease::remove_retired(&raft.tables());
+            if !retired.is_empty() {
+                tokio::time::sleep(lease::LAPSED_AFTER).await;
+                store(retired).await;
+            }
         }
     }
 

@@ -1,6 +1,7 @@
 //! The rows of [broadcasts](recording::broadcast): where they are stored, and how publishes, channels and operators change them.
 
 mod conversion;
+mod withdrawals;
 
 use access::channel::ChannelName;
 use ledger::tables::{Draft, Tables};
@@ -12,6 +13,7 @@ use recording::sessions::{Audience, Decisions, Unlabelled};
 use recording::{Marks, Recording, Segment, Started, Witnessed};
 
 pub use self::conversion::{convert, unconverted};
+pub(crate) use self::withdrawals::withdrawals;
 use crate::channel::Channel;
 use crate::{chat, erasure, record, rendition};
 

@@ -6,18 +6,18 @@ use bytes::Bytes;
 use ledger::tables::{Draft, Schema, Tables};
 use model::{LogIndex, StreamKey};
 
-/// An empty row. Only its version counts.
-pub(crate) struct Erasure;
+/// The name of the stream that was erased last.
+pub(crate) struct Erasure(pub(crate) String);
 
 impl Schema for Erasure {
     const TABLE: &'static str = "recording-erasures";
 
     fn encode(&self) -> Bytes {
-        Bytes::new()
+        self.0.clone().into()
     }
 
-    fn decode(_: &[u8]) -> Option<Self> {
-        Some(Self)
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        Some(Self(str::from_utf8(bytes).ok()?.to_owned()))
     }
 }
 
@@ -28,7 +28,7 @@ pub fn generation(tables: &Tables, stream: &StreamKey) -> LogIndex {
 }
 
 pub(crate) fn note(draft: &mut Draft<'_>, stream: &StreamKey) {
-    draft.overwrite(&key(stream), &Erasure);
+    draft.overwrite(&key(stream), &Erasure(stream.to_string()));
 }
 
 fn key(stream: &StreamKey) -> String {

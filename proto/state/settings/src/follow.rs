@@ -191,6 +191,7 @@ pub struct ForGate {
     /// A deleted channel is not listed, because its renditions stay closed for a while.
     suffixes: Vec<(ChannelName, Vec<String>)>,
     deployed: Vec<(String, bool)>,
+    withdrawals: Vec<(String, u64)>,
 }
 
 impl ForGate {
@@ -242,6 +243,7 @@ impl ForGate {
             credentials: credentials.collect(),
             suffixes: suffixes.collect(),
             deployed: deployed.collect(),
+            withdrawals: crate::broadcast::withdrawals(before, after),
         }
     }
 
@@ -269,6 +271,12 @@ impl ForGate {
         }
         for (app, is_deployed) in self.deployed {
             gate.set_deployed(&app, is_deployed);
+        }
+        for (stream, until_ms) in self.withdrawals {
+            if now.unix.as_millis() < until_ms.into() {
+                gate.withdraw_past(stream, now);
+                is_less = true;
+            }
         }
         is_less
     }

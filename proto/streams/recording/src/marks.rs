@@ -133,7 +133,18 @@ impl Marks {
         let hidden = Vec::from_iter(hiding.filter_map(|mark| self.undeleted(mark.span)));
         let extents = publishes.iter().map(Publish::extent);
         let wide = Broadcast::spanning(extents.chain(hidden.iter().copied()).collect());
-        let is_hidden = |own: &Publish| decisions.without_row(&own.span) == Visibility::Hidden;
+        let is_hidden = |own: &Publish| {
+            // The catalog gives the end of a publish, at which no segment begins.
+            let until_ms = own
+                .span
+                .until_ms
+                .min(own.ended_ms.saturating_sub(1))
+                .max(own.span.from_ms);
+            decisions.without_row(&Span {
+                until_ms,
+                ..own.span
+            }) == Visibility::Hidden
+        };
         let titled = marks.iter().rfind(|mark| !mark.title.is_empty());
         Some(Broadcast {
             unlabelled: wide.unlabelled,

@@ -248,6 +248,12 @@ impl Player {
         }
     }
 
+    /// The entry of the segment that is being played.
+    #[must_use]
+    pub fn entry(&self) -> Option<Entry> {
+        self.timeline.entries().get(self.entry).copied()
+    }
+
     /// The entries of the fold that [`Next::Unfold`] asked for. Without any, the fold is left out.
     pub fn handle_unfolded(&mut self, fold: &Entry, entries: &[Entry]) {
         if self.timeline.entries().get(self.entry) != Some(fold) {

@@ -19,12 +19,14 @@ pub(super) struct Rehearsals {
     running: BTreeSet<ChannelName>,
     /// The uptime at which the last rehearsal of each channel has ended.
     ended: BTreeMap<ChannelName, Duration>,
+    /// The uptime at which a recent broadcast of each stream was withdrawn.
+    withdrawn: BTreeMap<String, Duration>,
 }
 
 impl Gate {
     /// Sets whether a channel is in rehearsal. Returns whether grants must be reviewed.
     pub fn set_rehearsal(&mut self, name: ChannelName, is_on: bool, now: Now) -> bool {
-        let Rehearsals { running, ended } = &mut self.rehearsals;
+        let Rehearsals { running, ended, .. } = &mut self.rehearsals;
         if is_on {
             return running.insert(name);
         }
@@ -34,11 +36,19 @@ impl Gate {
         has_ended
     }
 
+    /// A broadcast was hidden, trimmed or deleted while live outputs may still have its frames. They close their past as after a
+    /// rehearsal. Grants must be reviewed.
+    pub fn withdraw_past(&mut self, stream: String, now: Now) {
+        let withdrawn = &mut self.rehearsals.withdrawn;
+        withdrawn.retain(|_, at| now.uptime < *at + PAST_KEPT);
+        withdrawn.insert(stream, now.uptime);
+    }
+
     /// The grant with which a part of the server passes a stream on to an audience. It opens no frame of a rehearsal.
     #[must_use]
     pub fn play_for_audience(&self, stream: StreamKey, now: Now) -> Grant<Play> {
         let is_withheld = self.is_rehearsed(&stream);
-        let opening = self.end_of_rehearsal(&stream, now);
+        let opening = self.end_of_closed_past(&stream, now);
         let mut grant = Grant::play_as_server(stream);
         let terms = &mut grant.granted.terms;
         (terms.is_withheld, terms.opening) = (is_withheld, opening);
@@ -57,7 +67,7 @@ impl Gate {
         let Some(stream) = played else {
             return;
         };
-        if let Some(ended) = self.end_of_rehearsal(stream, now) {
+        if let Some(ended) = self.end_of_closed_past(stream, now) {
             let public = terms.opening.unwrap_or(ended);
             terms.opening = Some(Opening {
                 at: ended.at.max(public.at),
@@ -93,11 +103,23 @@ impl Gate {
         )
     }
 
-    fn end_of_rehearsal(&self, stream: &StreamKey, now: Now) -> Option<Opening> {
+    fn end_of_rehearsal(&self, stream: &StreamKey) -> Option<Duration> {
         let ended = Some(&self.rehearsals.ended).filter(|it| !it.is_empty())?;
         let has_ended = |name: &str| ended.contains_key(name).then_some(Visibility::Private);
         let owner = self.owner(stream, self.suffixes.as_deref(), has_ended)?;
-        let at = *ended.get(&owner.name)?;
+        ended.get(&owner.name).copied()
+    }
+
+    fn withdrawal(&self, stream: &StreamKey) -> Option<Duration> {
+        let withdrawn = Some(&self.rehearsals.withdrawn).filter(|all| !all.is_empty())?;
+        let source = self.owner_of(stream).map(|channel| channel.stream());
+        withdrawn
+            .get(&source.as_ref().unwrap_or(stream).to_string())
+            .copied()
+    }
+
+    fn end_of_closed_past(&self, stream: &StreamKey, now: Now) -> Option<Opening> {
+        let at = self.end_of_rehearsal(stream).max(self.withdrawal(stream))?;
         let is_recent = now.uptime < at + PAST_KEPT;
         Some(Opening {
             at,
