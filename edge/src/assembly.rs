@@ -257,7 +257,7 @@ impl Edge {
             crowds: http::Crowds::default(),
             chats: edge_cluster::chats::Chats::new(budget.clone()),
             leaving: Drain::new(),
-            recordings: Recordings::new(library),
+            recordings: Recordings::new(library, gate.clone()),
             token_fingerprint: config.admin.fingerprint().into(),
             tunnels,
             channels: http::ChannelPages::new(gate.clone(), Posters::new(listed.clone(), &budget)),

@@ -9,17 +9,20 @@ use node::budget::{Need, Permit};
 use recording::broadcast::Part;
 use recording::{Entry, Format, Segment, Timeline, Version};
 
-use edge_access::{Delete, Grant, Play};
-use edge_cluster::library::{Exported, Found, Library, Loaded, Missing};
+use edge_access::{Delete, Gate, Grant, Play};
+use edge_cluster::library::{Audience, Exported, Found, Library, Loaded, Missing};
 use edge_config::prices;
 
 /// The [`Library`] as sessions and HTTP routes see it. Clones are the same.
 #[derive(Clone, Debug)]
-pub struct Recordings(Library);
+pub struct Recordings {
+    library: Library,
+    gate: Gate,
+}
 
 impl Recordings {
-    pub const fn new(library: Library) -> Self {
-        Self(library)
+    pub const fn new(library: Library, gate: Gate) -> Self {
+        Self { library, gate }
     }
 
     /// The grant of an operator with this ticket; `None` if the ticket is not valid for the stream.
@@ -29,15 +32,32 @@ impl Recordings {
         ticket: &str,
         own_token: &[u8],
     ) -> Result<Option<Grant<Play>>, Missing> {
-        let is_valid = self.0.has_ticket(&stream, ticket, own_token).await?;
+        let is_valid = self.library.has_ticket(&stream, ticket, own_token).await?;
         Ok(is_valid.then(|| Grant::play_as_operator(stream)))
     }
 
     /// A viewer may know the name of a segment from before its broadcast was closed, trimmed or deleted.
     async fn part(&self, grant: &Grant<Play>, segment: &Segment) -> Result<Part, Missing> {
-        self.0
-            .part_for(grant.stream(), segment, grant.audience())
-            .await
+        let audience = grant.audience();
+        let part = self
+            .library
+            .part_for(grant.stream(), segment, audience)
+            .await?;
+        self.still_holds(grant, audience)
+            .then_some(part)
+            .ok_or(Missing::Gone)
+    }
+
+    /// The library may have waited for a lease, and with it for settings that end the grant or narrow its audience.
+    fn still_holds(&self, grant: &Grant<Play>, audience: Audience) -> bool {
+        grant.watch().review(&self.gate).is_ok() && grant.audience() == audience
+    }
+
+    fn if_still_granted(&self, grant: &Grant<Play>, audience: Audience, found: Found) -> Found {
+        if found.newest.entries().is_empty() || self.still_holds(grant, audience) {
+            return found;
+        }
+        found.unavailable("the access to this recording has just changed: try again")
     }
 
     /// Fails unless the grant still opens all frames of an entry.
@@ -50,7 +70,7 @@ impl Recordings {
 
     /// The moment before media is loaded, for [`Self::until_withdrawn`].
     pub fn generation(&self, stream: &StreamKey) -> LogIndex {
-        self.0.generation(stream)
+        self.library.generation(stream)
     }
 
     /// Waits until the grant may no longer open the frames of these entries, which were loaded in this generation.
@@ -61,7 +81,7 @@ impl Recordings {
         mut generation: LogIndex,
     ) {
         loop {
-            let (changed, now) = (self.0.changed(), self.generation(grant.stream()));
+            let (changed, now) = (self.library.changed(), self.generation(grant.stream()));
             // Streams share generations, so only a listing tells whether this recording was erased.
             let is_erased = std::mem::replace(&mut generation, now) != now
                 && !self.has_first(grant, entries).await;
@@ -98,12 +118,16 @@ impl Recordings {
 
     /// See [`Library::find`].
     pub async fn find(&self, grant: &Grant<Play>) -> Found {
-        self.0.find(grant.stream(), grant.audience()).await
+        let audience = grant.audience();
+        let found = self.library.find(grant.stream(), audience).await;
+        self.if_still_granted(grant, audience, found)
     }
 
     /// See [`Library::find_newest`].
     pub async fn find_newest(&self, grant: &Grant<Play>) -> Found {
-        self.0.find_newest(grant.stream(), grant.audience()).await
+        let audience = grant.audience();
+        let found = self.library.find_newest(grant.stream(), audience).await;
+        self.if_still_granted(grant, audience, found)
     }
 
     /// See [`Library::unfold`]. `timeline` must be what was found for the grant.
@@ -115,7 +139,9 @@ impl Recordings {
         price: u64,
     ) -> Result<(Arc<Timeline>, Option<Permit>), Missing> {
         let payer = (grant.account(), price);
-        self.0.unfold(grant.stream(), timeline, part, payer).await
+        self.library
+            .unfold(grant.stream(), timeline, part, payer)
+            .await
     }
 
     /// The entries of one fold, with the permit for a timeline that has them. See [`Library::entries_of`].
@@ -129,7 +155,7 @@ impl Recordings {
             .account()
             .take(price, Need::Running)
             .map_err(Missing::Memory)?;
-        Ok((self.0.entries_of(grant.stream(), fold).await?, permit))
+        Ok((self.library.entries_of(grant.stream(), fold).await?, permit))
     }
 
     /// Runs work whose time grows with a recording, so that it does not delay the live viewers of the caller's shard.
@@ -137,7 +163,7 @@ impl Recordings {
         &self,
         work: impl Future<Output = T> + Send + 'static,
     ) -> Option<T> {
-        self.0.ask(work).await
+        self.library.ask(work).await
     }
 
     /// The frames of a segment that the grant opens. See [`Library::load`].
@@ -153,7 +179,7 @@ impl Recordings {
     ) -> Result<(Loaded, Segment), Missing> {
         let part = self.part(grant, segment).await?;
         let mut loaded = self
-            .0
+            .library
             .load(grant.stream(), segment, grant.account())
             .await?;
         if let Some(trimmed) = part.of_content(&loaded) {
@@ -165,7 +191,7 @@ impl Recordings {
     /// The whole segment of an entry, for a file, which takes only the entry's frames. See [`Library::load_part`].
     pub async fn load_part(&self, grant: &Grant<Play>, entry: &Entry) -> Result<Loaded, Missing> {
         self.check(grant, entry).await?;
-        self.0
+        self.library
             .load_part(grant.stream(), &entry.segment, grant.account())
             .await
     }
@@ -177,7 +203,7 @@ impl Recordings {
         format: Format,
         found: &Found,
     ) -> Result<Arc<Exported>, Missing> {
-        self.0
+        self.library
             .export(grant.stream(), format, found, grant.account())
             .await
     }
@@ -190,13 +216,13 @@ impl Recordings {
         found: &Found,
     ) -> Result<Arc<Exported>, Missing> {
         let key = grant.stream();
-        self.0
+        self.library
             .export_earlier(key, (format, version), found, grant.account())
             .await
     }
 
     /// See [`Library::delete`].
     pub async fn delete(&self, grant: &Grant<Delete>) -> Option<ApiReply> {
-        self.0.delete(grant.stream()).await
+        self.library.delete(grant.stream()).await
     }
 }

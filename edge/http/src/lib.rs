@@ -98,7 +98,7 @@ impl Web {
             visits: Visits::new(gate.clone(), limits.connections_per_address),
             channels: ChannelPages::new(gate.clone(), Posters::unreachable(gate.budget())),
             chats: Chats::new(gate.budget().clone()),
-            gate,
+            gate: gate.clone(),
             readers: Readers::new(streams, std::time::Duration::from_secs(10)),
             webrtc: None,
             webrtc_readers: Readers::with_publish_times(
@@ -109,7 +109,10 @@ impl Web {
             airs: Airs::new(streams),
             crowds: Crowds::default(),
             leaving: node::shutdown::Drain::new(),
-            recordings: Recordings::new(edge_cluster::library::Library::unreachable()),
+            recordings: Recordings::new(
+                edge_cluster::library::Library::unreachable(),
+                gate.clone(),
+            ),
             token_fingerprint: bytes::Bytes::new(),
             tunnels: Tunnels::default(),
             console: None,

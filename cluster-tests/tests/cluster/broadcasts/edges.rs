@@ -167,7 +167,7 @@ fn a_private_channel_leaves_an_edge_whose_connections_are_refused() {
 fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
     let site = Site::start(1, 1);
     let (api, edge) = (&site.origins[0], site.public(0));
-    let link = create(api, false);
+    create(api, false);
     let get = |name: &str| {
         Request::new("GET", &format!("/live/choir/{name}"))
             .send(edge)
@@ -175,13 +175,13 @@ fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
     };
     for (session, change) in (1..).zip([HIDE, TRIM, DELETE, ERASE]) {
         let mut encoder = Manual::publish(edge, "choir");
-        send(&mut encoder, (edge, &link), session, 0..FRAMES);
+        encoder.send(session, 0..FRAMES);
         let mut next = FRAMES;
         let name = until_some("live HLS has a segment of this broadcast", SOON, || {
             encoder.send(session, next..next + 10);
             next += 10;
-            let playlist = get("index.m3u8").text();
-            let name = playlist.lines().rfind(|line| line.ends_with(".m4s"))?;
+            let playlist = get("live.m3u8").text();
+            let name = playlist.lines().rfind(|line| !line.starts_with('#'))?;
             let frames = frames_in(&get(name).body);
             (frames.last()?.session == session).then(|| name.to_owned())
         });

@@ -71,7 +71,8 @@ impl Found {
     }
 
     /// The same without segments, for a reason that may pass.
-    pub(super) fn unavailable(self, why: &str) -> Self {
+    #[must_use]
+    pub fn unavailable(self, why: &str) -> Self {
         Self {
             unplayable: Some(why.into()),
             is_unavailable: true,
