@@ -1,6 +1,5 @@
 //! `selvage broadcast`: the stored broadcasts of a channel or a recorded stream.
 
-use std::convert::Infallible;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -285,7 +284,7 @@ fn transcript(chat: &Chat) -> String {
 }
 
 /// Reads the name of a channel as the path of its stream.
-pub(crate) fn stream_path(text: &str) -> Result<String, Infallible> {
+pub(crate) fn stream_path(text: &str) -> Result<String, !> {
     if text.contains('/') {
         Ok(text.to_owned())
     } else {

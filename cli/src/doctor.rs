@@ -32,7 +32,7 @@ const HELP: &str = "Exit codes, as Nagios and Icinga expect them:
 const UNKNOWN: u8 = 3;
 
 #[expect(clippy::unnecessary_wraps, reason = "clap requires a result")]
-fn stream_of(text: &str) -> Result<String, std::convert::Infallible> {
+fn stream_of(text: &str) -> Result<String, !> {
     let channel = text.parse::<api::channels::ChannelName>();
     Ok(channel.map_or_else(|_| text.to_owned(), |it| it.path()))
 }

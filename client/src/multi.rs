@@ -61,7 +61,7 @@ use bytes::Bytes;
 use model::{ObjectKind, ObjectName, SessionId, SlotName, SlotValue};
 use session::{PublishMode, RequestId};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 
 use self::driver::{Driver, Job, Primary};
 use self::history::Expected;
@@ -555,7 +555,7 @@ fn split(path: &str) -> Result<(ObjectName, SlotName), Error> {
 /// A random ID that cannot be guessed: servers trust its holder to be this client.
 fn identity() -> SessionId {
     let mut bytes = [0; 16];
-    if ring::default_provider()
+    if aws_lc_rs::default_provider()
         .secure_random
         .fill(&mut bytes)
         .is_ok()

@@ -78,7 +78,7 @@ impl<T> Outlet<T> {
         let skip = |state| (state != READ).then_some(SKIPPING);
         Instant::now() >= self.first_read_by
             && (self.state)
-                .fetch_update(Ordering::AcqRel, Ordering::Acquire, skip)
+                .try_update(Ordering::AcqRel, Ordering::Acquire, skip)
                 .is_ok()
     }
 }

@@ -226,7 +226,7 @@ impl Publisher {
     ///
     /// # Errors
     /// Always: the server's refusal, or why the connection failed.
-    pub async fn idle(&mut self) -> Result<std::convert::Infallible, Error> {
+    pub async fn idle(&mut self) -> Result<!, Error> {
         loop {
             let event = match &mut self.standby {
                 Some(standby) => {

@@ -2,8 +2,7 @@
 
 use std::path::PathBuf;
 
-/// The target folder, found from the path of the running test
-/// (`target/debug/deps/cluster-0123`).
+/// The target folder, found from the path of the running test.
 ///
 /// # Panics
 /// The test is in another folder.
@@ -14,15 +13,16 @@ pub fn target_dir() -> PathBuf {
         .to_owned()
 }
 
-pub(crate) fn profile_dir() -> PathBuf {
+/// The folder of the profile that the running test was built with, such as `target/debug`.
+///
+/// # Panics
+/// Cargo has not built the test.
+pub fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("a test knows its path");
-    let deps = test.parent().expect("a test lies in a folder");
-    let profile = if deps.ends_with("deps") || deps.ends_with("examples") {
-        deps.parent()
-    } else {
-        Some(deps)
-    };
+    let profile = test
+        .ancestors()
+        .find(|folder| folder.join(".cargo-lock").exists());
     profile
-        .expect("tests lie in target/<profile>/deps")
+        .expect("tests lie below a profile's folder")
         .to_owned()
 }

@@ -395,10 +395,8 @@ impl Sources {
             let figment = self.figment()?;
             let merged = figment
                 .find_value("")
-                .map_err(|error| self.explain(&figment, error, schema))?;
-            // `Figment::extract` would compile each table's parser six times, for figment's magic values.
-            let read = merged.deserialize::<T>();
-            match read.map_err(|error| with_source(error, &figment, &merged)) {
+                .map_err(|error| self.explain(&figment, &error, schema))?;
+            match merged.deserialize::<T>() {
                 Ok(value) => {
                     let mut origins = BTreeMap::new();
                     self.collect_origins(&figment, "", &merged, &mut origins);
@@ -435,8 +433,8 @@ impl Sources {
                 }
                 // A variable has no type of its own, so the first guess may be wrong: `1` can be
                 // a name. Each variable is read differently at most once.
-                Err(error) if self.reread_variable(&error) => {}
-                Err(error) => return Err(self.explain(&figment, error, schema)),
+                Err(error) if self.reread_variable(layer_of(&figment, &error), &error.kind) => {}
+                Err(error) => return Err(self.explain(&figment, &error, schema)),
             }
         }
     }
@@ -457,14 +455,13 @@ impl Sources {
         }
     }
 
-    fn explain(&self, figment: &figment::Figment, error: figment::Error, schema: Schema) -> Error {
+    fn explain(&self, figment: &figment::Figment, error: &figment::Error, schema: Schema) -> Error {
         let key = error.path.join(".");
-        let origin = error.metadata.as_ref().map_or(Origin::Default, |metadata| {
-            self.origin_of(&metadata.name, &key)
-        });
+        let origin =
+            layer_of(figment, error).map_or(Origin::Default, |layer| self.origin_of(layer, &key));
         let tree = figment.find_value("").ok();
         let written = tree.as_ref().and_then(|tree| walk(tree, &error.path));
-        let expected = match error.kind {
+        let expected = match error.kind.clone() {
             Kind::UnknownField(_, known) => {
                 let key = messages::unknown_key(&error.path, known);
                 let known = known.iter().map(|&k| k.to_owned()).collect();
@@ -485,11 +482,13 @@ impl Sources {
                 "an IP address and a port, such as 127.0.0.1:1935 or [::]:0".into()
             }
             Kind::Message(text) => text,
-            other @ (Kind::DuplicateField(_)
+            other @ (Kind::FileNotFound(_)
+            | Kind::DuplicateField(_)
             | Kind::ISizeOutOfRange(_)
             | Kind::USizeOutOfRange(_)
             | Kind::Unsupported(_)
-            | Kind::UnsupportedKey(..)) => format!("something else ({other})"),
+            | Kind::UnsupportedKey(..)
+            | _) => format!("something else ({other})"),
         };
         let value = written.map(|it| messages::refused(it, schema(&key)));
         Error::BadValue {
@@ -509,17 +508,13 @@ fn join(table: &str, key: &str) -> String {
     }
 }
 
-/// Adds to an error the layer of the innermost value on its path.
-fn with_source(
-    mut error: figment::Error,
-    figment: &figment::Figment,
-    tree: &Value,
-) -> figment::Error {
+/// The name of the layer that has set the innermost value on an error's path.
+fn layer_of<'a>(figment: &'a figment::Figment, error: &figment::Error) -> Option<&'a str> {
+    let tree = figment.find_value("").ok()?;
     let mut innermost_first = (0..=error.path.len()).rev();
     let layer = innermost_first
-        .find_map(|depth| figment.get_metadata(walk(tree, &error.path[..depth])?.tag()));
-    error.metadata = layer.cloned();
-    error
+        .find_map(|depth| figment.get_metadata(walk(&tree, &error.path[..depth])?.tag()));
+    Some(&layer?.name)
 }
 
 fn walk<'a>(tree: &'a Value, path: &[String]) -> Option<&'a Value> {

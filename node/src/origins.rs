@@ -143,7 +143,6 @@ impl Client {
     ///
     /// # Errors
     /// Those of [`link::dial`].
-    #[must_use]
     pub fn dial_with<'a>(
         &'a self,
         address: &'a Address,

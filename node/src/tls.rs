@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use rustls::client::Resumption;
-use rustls::crypto::{CryptoProvider, ring};
+use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, ResolvesServerCert};
 use rustls::{ClientConfig, ServerConfig};
@@ -292,15 +292,15 @@ pub fn acceptor(
     server_config(identity, Clients::Anyone, alpn).map(TlsAcceptor::from)
 }
 
-/// Makes ring the default cryptographic provider of this process. Further calls do nothing.
+/// Makes aws-lc-rs the default cryptographic provider of this process. Further calls do nothing.
 pub fn install_provider() {
     // It fails if a provider is installed already: this one, or one that the embedding program
     // chose.
-    let _ = ring::default_provider().install_default();
+    let _ = aws_lc_rs::default_provider().install_default();
 }
 
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    Arc::new(aws_lc_rs::default_provider())
 }
 
 fn refused(source: rustls::Error) -> Error {

@@ -96,7 +96,6 @@ impl Flags {
 
 /// Runs an origin until a signal stops it. Exit code 64 is an invalid configuration, 1 a failure.
 /// `edge_keys` are the keys of an edge, for messages.
-#[must_use]
 pub fn main(flags: &Flags, edge_keys: &[String]) -> ExitCode {
     let loaded = match flags.load() {
         Ok(loaded) => loaded,

@@ -115,7 +115,7 @@ fn variants(folder: &Path, back_end: SocketAddr) -> std::io::Result<Vec<Variant>
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     let ends = now.unwrap_or_default().as_secs() + 24 * 3600;
     let claims = json!({"on": "live", "exp": ends});
-    let key = EncodingKey::from_secret(secret.as_bytes());
+    let key = EncodingKey::from_secret(secret.as_bytes()).map_err(std::io::Error::other)?;
     let token = encode(&Header::default(), &claims, &key).map_err(std::io::Error::other)?;
     let key_file = key_file.display();
     let ask = format!("[access.ask]\nurl = 'http://{back_end}'\nabout = ['play']\n");

@@ -4,7 +4,6 @@
 //! and with one that exports to this process over gRPC. The variants take turns, because a
 //! machine's speed varies over time.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -128,10 +127,10 @@ fn table(variants: &[Variant]) -> String {
 }
 
 /// Scrapes a server during the measurement, if the variant includes that.
-pub(super) async fn scrape(kind: &Kind, peer: &Peer) -> Infallible {
+pub(super) async fn scrape(kind: &Kind, peer: &Peer) -> ! {
     let scraped = matches!(kind, Kind::Selvage { observed_by, .. } if observed_by.scraped);
     let Some(http) = peer.http.filter(|_| scraped) else {
-        return std::future::pending().await;
+        std::future::pending().await
     };
     let mut page = Vec::new();
     loop {

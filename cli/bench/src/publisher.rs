@@ -44,7 +44,7 @@ pub(super) async fn publish(
     target: &Target,
     bits_per_second: u64,
     log: &Log,
-) -> Result<std::convert::Infallible, client::Error> {
+) -> Result<!, client::Error> {
     let mut publisher = Publisher::open(target, &Options::publisher()).await?;
     for (kind, payload) in Synthetic::configs() {
         publisher.send(kind, 0, payload).await?;

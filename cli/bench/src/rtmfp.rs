@@ -334,7 +334,7 @@ async fn client(shared: &Rc<SharedState>, purpose: Purpose) -> Result<Client, Fa
     Ok(client)
 }
 
-async fn publish(client: &mut Client, bits: u64) -> std::io::Result<std::convert::Infallible> {
+async fn publish(client: &mut Client, bits: u64) -> std::io::Result<!> {
     for (kind, payload) in Synthetic::configs() {
         client.publish(kind, 0, payload);
     }

@@ -208,7 +208,7 @@ impl ServerSearch {
 
     /// When to call [`Self::poll`].
     pub(super) fn deadline(&self, now: Instant) -> Instant {
-        let next = Some(self.next).filter(|_| !self.candidates.is_empty());
+        let next = (!self.candidates.is_empty()).then_some(self.next);
         let until = Some(self.until).filter(|until| *until > now);
         let others = next.into_iter().chain(until);
         others.fold(self.anew, Instant::min)

@@ -99,7 +99,7 @@ impl Entropy for OsRandom {
 /// Random bytes from the operating system, for keys, salts and names.
 #[must_use]
 pub fn random_bytes<const N: usize>() -> [u8; N] {
-    let random = tokio_rustls::rustls::crypto::ring::default_provider().secure_random;
+    let random = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().secure_random;
     let mut bytes = [0; N];
     OsRandom(random).fill(&mut bytes);
     bytes
@@ -124,7 +124,7 @@ impl UdpEndpoint {
         };
         socket.set_nonblocking(true)?;
         let io = UdpSocket::from_std(socket)?;
-        let random = tokio_rustls::rustls::crypto::ring::default_provider().secure_random;
+        let random = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().secure_random;
         let mut random = OsRandom(random);
         let groups = match own.keys {
             PeerKeys::Strong => GROUPS,

@@ -186,7 +186,7 @@ impl Mirror {
                 ObjectEvent::Status(
                     status @ (ObjectStatus::NoReadAccess | ObjectStatus::BadPersistence),
                 ) => {
-                    self.refusal = Some(*status).filter(|_| !self.live);
+                    self.refusal = (!self.live).then_some(*status);
                 }
                 ObjectEvent::Status(_) => {}
             }

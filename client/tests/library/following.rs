@@ -1,7 +1,6 @@
 //! Clients that follow a server's reconnect request.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::future::Future;
 use std::time::{Duration, Instant};
 
@@ -177,7 +176,7 @@ async fn a_player_that_is_redirected_after_each_switch_pauses_longer_and_longer(
         };
         reject_repeatedly(&listener, send_on).await;
     };
-    let player = async || -> Infallible {
+    let player = async || -> ! {
         let options = Options::player().following();
         let mut player = Player::open(&listener.target(), &options).await.unwrap();
         loop {
@@ -281,7 +280,7 @@ async fn publish_through_the_end(
         }
         got
     };
-    let publisher = async || -> Infallible {
+    let publisher = async || -> ! {
         let options = Options::publisher().following();
         let mut publisher = Publisher::open(&listener.target(), &options).await.unwrap();
         for (kind, payload) in before {

@@ -5,7 +5,6 @@
 #![allow(dead_code, reason = "most functions only have to compile")]
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -81,7 +80,7 @@ async fn player(target: &Target) -> Result<(), Error> {
     Ok(())
 }
 
-async fn publisher(target: &Target, payload: Bytes) -> Result<Infallible, Error> {
+async fn publisher(target: &Target, payload: Bytes) -> Result<!, Error> {
     let mut publisher = Publisher::open(target, &Options::publisher()).await?;
     publisher.send(MessageKind::Audio, 0, payload).await?;
     publisher.send_data(0, "onCuePoint", [Value::Null]).await?;

@@ -241,7 +241,7 @@ impl<'a> Packet<'a> {
         // UDP's checksum is optional over IPv4 (RFC 768).
         self.ip[self.udp + 6..self.udp + 8].fill(0);
         self.ip[10..12].fill(0);
-        let words = self.ip[..self.udp].chunks_exact(2);
+        let words = self.ip[..self.udp].as_chunks::<2>().0.iter();
         let sum: u32 = words
             .map(|word| u32::from(u16::from_be_bytes([word[0], word[1]])))
             .sum();

@@ -49,9 +49,10 @@ impl Ffmpeg {
 }
 
 /// The programs that `cluster-tests/peers/install` puts into the target folder.
-const PORTABLE: &[&str] = &[
-    "curl", "ffmpeg", "ffprobe", "node", "npm", "openssl", "python3",
-];
+const PORTABLE: &[&str] = &["curl", "ffmpeg", "ffprobe", "openssl", "python3"];
+
+/// The programs that every tier needs from the system.
+const PREREQUISITES: &[&str] = &["node", "npm"];
 
 /// The programs that keep a core busy.
 const GRAPHICAL: &[&str] = &["chromium", "chromium-headless-shell", "firefox-esr", "obs"];
@@ -65,15 +66,19 @@ const GRAPHICAL: &[&str] = &["chromium", "chromium-headless-shell", "firefox-esr
 pub fn program(name: &str, package: &str) -> Command {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let system = std::env::split_paths(&path);
-    if PORTABLE.contains(&name) {
+    if PORTABLE.contains(&name) || PREREQUISITES.contains(&name) {
         let folder = target_dir().join("peers/conda/bin");
-        let program = folder.join(name);
+        let program = if PORTABLE.contains(&name) {
+            folder.join(name)
+        } else {
+            name.into()
+        };
         assert!(
-            program.is_file(),
+            program.is_relative() || program.is_file(),
             "{name} is missing: run cluster-tests/peers/install"
         );
         let mut command = Command::new(program);
-        // npm finds node there.
+        // Scripts start the other portable programs by name.
         let path = std::env::join_paths([folder].into_iter().chain(system));
         command.env("PATH", path.expect("folders without a colon"));
         return command;

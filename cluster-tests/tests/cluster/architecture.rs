@@ -58,8 +58,8 @@ const WRAPPED: &[(&str, &str)] = &[
     ("dimpl", "webrtc"),
 ];
 
-/// Crates that need more than a Rust toolchain. Nothing may depend on them.
-const BANNED: &[&str] = &["aws-lc-rs", "aws-lc-sys", "openssl-sys", "native-tls"];
+/// Crates that need a library of the system. Nothing may depend on them.
+const BANNED: &[&str] = &["native-tls", "openssl-sys"];
 
 /// Crates that count as one module in the rule against cycles, because their files are parts of one mechanism.
 const ONE_MODULE: &[&str] = &[

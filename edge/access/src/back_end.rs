@@ -287,7 +287,7 @@ impl Inner {
         let next = |last: u64| now.max(last.saturating_add(1));
         let last = self
             .epoch
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, |last| {
                 Some(next(last))
             });
         last.map_or(now, next)

@@ -9,43 +9,17 @@ mod tests;
 use access::keys_in;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
-use jsonwebtoken::jwk::{AlgorithmParameters, Jwk, PublicKeyUse};
-use jsonwebtoken::{Algorithm, DecodingKey};
+use jsonwebtoken::jwk::{Jwk, PublicKeyUse};
+use jsonwebtoken::{AlgorithmFamily, DecodingKey};
 use serde_json::Value;
 use simple_asn1::{ASN1Block, from_der};
 
 /// A key that verifies signatures.
 #[derive(Clone)]
 pub(super) struct TokenKey {
-    pub(super) family: Family,
     /// `kid` of a JSON Web Key.
     pub(super) id: Option<String>,
     pub(super) key: DecodingKey,
-}
-
-/// The algorithms that a key is good for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Family {
-    Secret,
-    Rsa,
-    Ec,
-    Ed,
-}
-
-impl Family {
-    pub(super) const fn of(algorithm: Algorithm) -> Self {
-        match algorithm {
-            Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 => Self::Secret,
-            Algorithm::ES256 | Algorithm::ES384 => Self::Ec,
-            Algorithm::EdDSA => Self::Ed,
-            Algorithm::RS256
-            | Algorithm::RS384
-            | Algorithm::RS512
-            | Algorithm::PS256
-            | Algorithm::PS384
-            | Algorithm::PS512 => Self::Rsa,
-        }
-    }
 }
 
 const EXPECTED_ANY: &str = "a public key in PEM, a JSON Web Key Set, or a shared secret";
@@ -88,12 +62,11 @@ pub(super) fn from_file(text: &str) -> Result<Vec<TokenKey>, &'static str> {
     if lines.iter().any(|line| may_be_public(line)) || may_be_public(&joined) {
         return Err(EXPECTED_NO_MIX);
     }
-    let secret = |line: &&[u8]| TokenKey {
-        family: Family::Secret,
-        id: None,
-        key: DecodingKey::from_secret(line),
+    let secret = |line: &&[u8]| {
+        let key = DecodingKey::from_secret(line).map_err(|_| EXPECTED_ANY)?;
+        Ok(TokenKey { id: None, key })
     };
-    Ok(lines.iter().map(secret).collect())
+    lines.iter().map(secret).collect()
 }
 
 /// The public keys for signatures in a JSON Web Key Set. Keys of other kinds are skipped.
@@ -108,18 +81,10 @@ fn parse_json(text: &str) -> Option<Value> {
 /// Reads a set, a list of keys, or one key.
 fn json_keys(json: &Value) -> Vec<TokenKey> {
     let key = |key: &Value| {
-        let key: Jwk = serde_json::from_value(key.clone()).ok()?;
-        let family = match key.algorithm {
-            AlgorithmParameters::RSA(_) => Family::Rsa,
-            AlgorithmParameters::EllipticCurve(_) => Family::Ec,
-            AlgorithmParameters::OctetKeyPair(_) => Family::Ed,
-            AlgorithmParameters::OctetKey(_) => return None,
-        };
-        (key.common.public_key_use != Some(PublicKeyUse::Encryption)).then_some(TokenKey {
-            family,
-            key: DecodingKey::from_jwk(&key).ok()?,
-            id: key.common.key_id,
-        })
+        let jwk: Jwk = serde_json::from_value(key.clone()).ok()?;
+        let (id, key) = (jwk.common.key_id.clone(), DecodingKey::from_jwk(&jwk).ok()?);
+        let is_for_signatures = jwk.common.public_key_use != Some(PublicKeyUse::Encryption);
+        (is_for_signatures && key.family() != AlgorithmFamily::Hmac).then_some(TokenKey { id, key })
     };
     let list = json.get("keys").unwrap_or(json).as_array();
     let list = list.map_or(std::slice::from_ref(json), Vec::as_slice);
@@ -133,19 +98,16 @@ fn der_key(der: &[u8]) -> Option<TokenKey> {
     let [outer @ ASN1Block::Sequence(_, fields)] = blocks.as_slice() else {
         return None;
     };
-    let (family, key) = match fields.as_slice() {
-        [ASN1Block::Integer(..), ASN1Block::Integer(..)] => {
-            (Family::Rsa, DecodingKey::from_rsa_der(der))
-        }
+    let key = match fields.as_slice() {
+        [ASN1Block::Integer(..), ASN1Block::Integer(..)] => DecodingKey::from_rsa_der(der),
         [ASN1Block::Sequence(_, signed), _, _] => signed.iter().find_map(key_info)?,
         _ => key_info(outer)?,
     };
-    let id = None;
-    Some(TokenKey { family, id, key })
+    Some(TokenKey { id: None, key })
 }
 
 /// Reads a `SubjectPublicKeyInfo` (RFC 5280, 4.1).
-fn key_info(block: &ASN1Block) -> Option<(Family, DecodingKey)> {
+fn key_info(block: &ASN1Block) -> Option<DecodingKey> {
     let ASN1Block::Sequence(_, fields) = block else {
         return None;
     };
@@ -163,9 +125,9 @@ fn key_info(block: &ASN1Block) -> Option<(Family, DecodingKey)> {
         oid.as_raw().ok()
     };
     match (oid(0)?.as_slice(), oid(1).as_deref()) {
-        (RSA, _) => Some((Family::Rsa, DecodingKey::from_rsa_der(key))),
-        (EC, Some(P256 | P384)) => Some((Family::Ec, DecodingKey::from_ec_der(key))),
-        (ED25519, _) => Some((Family::Ed, DecodingKey::from_ed_der(key))),
+        (RSA, _) => Some(DecodingKey::from_rsa_der(key)),
+        (EC, Some(P256 | P384)) => Some(DecodingKey::from_ec_der(key)),
+        (ED25519, _) => Some(DecodingKey::from_ed_der(key)),
         _ => None,
     }
 }

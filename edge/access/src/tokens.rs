@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access::{Network, Pattern, Token, TokenFault, Verb};
-use jsonwebtoken::{Algorithm, Validation, decode, decode_header};
+use jsonwebtoken::{Algorithm, AlgorithmFamily, Validation, decode, decode_header};
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::key_set::KeySet;
-use super::token_keys::{self, Family, TokenKey};
+use super::token_keys::{self, TokenKey};
 use edge_config::May;
 
 /// Verifies tokens.
@@ -109,13 +109,13 @@ impl Tokens {
         let Some(header) = header(token) else {
             return false;
         };
-        let family = Family::of(header.alg);
+        let family = header.alg.family();
         let is_for_token = |key: &TokenKey| match (&header.kid, &key.id) {
             (Some(wanted), Some(id)) => wanted == id,
             (Some(_), None) => claims(token, header.alg, key).is_some(),
-            (None, _) => key.family == family,
+            (None, _) => key.key.family() == family,
         };
-        family != Family::Secret && !set.keys().iter().any(is_for_token)
+        family != AlgorithmFamily::Hmac && !set.keys().iter().any(is_for_token)
     }
 
     /// Why a published key set cannot be fetched.
@@ -219,7 +219,7 @@ fn header(token: &str) -> Option<jsonwebtoken::Header> {
 
 /// The claims of a token that is signed with this key.
 fn claims(token: &str, algorithm: Algorithm, key: &TokenKey) -> Option<Value> {
-    if key.family != Family::of(algorithm) {
+    if key.key.family() != algorithm.family() {
         return None;
     }
     let mut validation = Validation::new(algorithm);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     fn signed(claims: &serde_json::Value) -> String {
-        let key = EncodingKey::from_secret(SECRET.as_bytes());
+        let key = EncodingKey::from_secret(SECRET.as_bytes()).unwrap();
         encode(&Header::new(Algorithm::HS256), claims, &key).unwrap()
     }
 
@@ -374,7 +374,7 @@ mod tests {
         let key = EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).unwrap();
         let good = encode(&Header::new(Algorithm::ES256), &claims, &key).unwrap();
         assert!(tokens.verify(&good, AT, NOW).is_ok());
-        let key = EncodingKey::from_secret(pair.public_key_pem().as_bytes());
+        let key = EncodingKey::from_secret(pair.public_key_pem().as_bytes()).unwrap();
         let forged = encode(&Header::new(Algorithm::HS256), &claims, &key).unwrap();
         assert!(tokens.verify(&forged, AT, NOW).is_err());
     }

@@ -32,7 +32,8 @@ impl Timeline {
                 if epoch.replace(item.at.epoch) != Some(item.at.epoch) {
                     *stamps = timeline::Reader::default();
                 }
-                Some(stamps.place(&item.frame)).filter(|_| timeline::is_media(&item.frame))
+                let time = stamps.place(&item.frame);
+                timeline::is_media(&item.frame).then_some(time)
             }
         }
     }

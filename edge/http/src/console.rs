@@ -137,7 +137,7 @@ impl Console {
             (header::CACHE_CONTROL, PICTURE_CACHED),
         ];
         let price = Price::of(segments.iter().map(|it| it.len() as u64).sum());
-        let segments = segments.into_iter().map(Ok::<_, std::convert::Infallible>);
+        let segments = segments.into_iter().map(Ok::<_, !>);
         let body = Body::from_stream(futures_util::stream::iter(segments));
         price.on((headers, body).into_response())
     }

@@ -6,7 +6,6 @@
 //! A stream that is not published gets 404 after 10 s, and one that has sent nothing playable gets 503. Files of live streams are
 //! sent whole: `Range` and conditional headers are ignored.
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -207,8 +206,7 @@ async fn find(
             Some(whole) => popular(whole),
             None => {
                 let len: usize = slices.iter().map(Bytes::len).sum();
-                let slices =
-                    futures_util::stream::iter(slices.into_iter().map(Ok::<_, Infallible>));
+                let slices = futures_util::stream::iter(slices.into_iter().map(Ok::<_, !>));
                 let mut response = media(Body::from_stream(slices), file);
                 response
                     .headers_mut()

@@ -1,7 +1,6 @@
 //! Live streams at the HTTP port: `GET /live/a.flv` responds with the stream `live/a` in the format `flv`.
 
 use std::collections::VecDeque;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -310,7 +309,7 @@ impl Streams {
                         .max_message_size(SAID_MAX);
                     return Ok(upgrade.on_upgrade(|socket| serve_socket(body, socket)));
                 }
-                Body::from_stream(body.map(Ok::<_, Infallible>))
+                Body::from_stream(body.map(Ok::<_, !>))
             }
         };
         let headers = [

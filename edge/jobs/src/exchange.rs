@@ -10,7 +10,6 @@ mod membership;
 mod pace;
 mod past;
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -120,7 +119,7 @@ impl<'a> Work<'a> for Exchanger<'a> {
         })
     }
 
-    fn wait(&mut self, role: Role) -> Boxed<'_, Infallible> {
+    fn wait(&mut self, role: Role) -> Boxed<'_, !> {
         let (job, setup) = (self.job, self.setup);
         Box::pin(async move {
             if role == Role::Reserve || setup.exchange.direction == Direction::IntoGroup {

@@ -4,7 +4,6 @@ mod checks;
 mod clips;
 mod pictures;
 
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -107,7 +106,7 @@ pub(super) async fn run(job: &Job) {
 }
 
 impl Fallback<'_> {
-    async fn look(&self) -> Infallible {
+    async fn look(&self) -> ! {
         loop {
             self.update();
             sleep(LOOK_EVERY).await;
@@ -141,7 +140,7 @@ impl Fallback<'_> {
     }
 
     /// Offers the fallback whenever the stream needs it.
-    async fn cover(&self, clip: &Ready, poster: &Ready) -> Infallible {
+    async fn cover(&self, clip: &Ready, poster: &Ready) -> ! {
         let mut phase = self.phase.subscribe();
         loop {
             let offered = phase.wait_for(|it| matches!(it, Phase::Covering | Phase::Announcing));
@@ -180,7 +179,7 @@ impl Fallback<'_> {
         }
     }
 
-    async fn play(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
+    async fn play(&self, clip: &Ready, source: &mut Option<Source>) -> Result<!, Stop> {
         let Some(stream) = other_stream(self.job).map_err(Stop::Failed)? else {
             return self.repeat(clip, source).await;
         };
@@ -209,7 +208,7 @@ impl Fallback<'_> {
         }
     }
 
-    async fn repeat(&self, clip: &Ready, source: &mut Option<Source>) -> Result<Infallible, Stop> {
+    async fn repeat(&self, clip: &Ready, source: &mut Option<Source>) -> Result<!, Stop> {
         let mut clips = clip.subscribe();
         let mut playing = loop {
             let first = clips

@@ -2,7 +2,6 @@
 
 mod events;
 
-use std::convert::Infallible;
 use std::future::{pending, ready};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -84,7 +83,7 @@ pub(super) trait Work<'a>: Send {
     fn attempt(&mut self, resumes: bool) -> Attempt<'a>;
 
     /// Prepares the next attempt while there is none. The future is dropped whenever the lease or the role changes.
-    fn wait(&mut self, _role: Role) -> Boxed<'_, Infallible> {
+    fn wait(&mut self, _role: Role) -> Boxed<'_, !> {
         Box::pin(pending())
     }
 }

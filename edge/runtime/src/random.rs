@@ -8,7 +8,7 @@ pub struct SystemRandom(&'static dyn SecureRandom);
 
 impl Default for SystemRandom {
     fn default() -> Self {
-        Self(tokio_rustls::rustls::crypto::ring::default_provider().secure_random)
+        Self(tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().secure_random)
     }
 }
 

@@ -73,7 +73,7 @@ impl Socket {
     pub(super) async fn receive(&self, room: &mut ReceiveBuffers) -> io::Result<usize> {
         loop {
             self.io.readable().await?;
-            let mut buffers = room.bytes.chunks_exact_mut(BUFFER);
+            let mut buffers = room.bytes.chunks_mut(BUFFER);
             let mut slices: [_; BUFFERS] =
                 std::array::from_fn(|_| IoSliceMut::new(buffers.next().unwrap_or_default()));
             let mut count = 0;
@@ -201,11 +201,7 @@ impl ReceiveBuffers {
 
     /// The datagrams in the first `count` buffers.
     pub(super) fn datagrams(&mut self, count: usize) -> impl Iterator<Item = (Path, &mut [u8])> {
-        let buffers = self
-            .bytes
-            .chunks_exact_mut(BUFFER)
-            .zip(&self.metas)
-            .take(count);
+        let buffers = self.bytes.chunks_mut(BUFFER).zip(&self.metas).take(count);
         buffers.flat_map(|(buffer, meta)| {
             let datagrams = buffer.get_mut(..meta.len).unwrap_or_default();
             let datagrams = datagrams.chunks_mut(meta.stride.max(1));

@@ -1,77 +1,84 @@
-//! Connects `str0m` and its DTLS library `dimpl` to `ring`, which rustls uses, too. No algorithm is implemented here.
-
-mod dtls;
-mod srtp;
+//! The cryptography of `str0m`, with a DTLS that accepts the certificates of libdatachannel and drops the data of data channels.
 
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
-use ring::{digest, hmac};
+use aws_lc_rs::signature;
+use dimpl::crypto::{HashAlgorithm, SignatureAlgorithm, SignatureVerifier};
 use str0m::crypto::dtls::{
     DtlsCert, DtlsImplError, DtlsInstance, DtlsOutput, DtlsProvider, DtlsVersion, ProtocolVersion,
 };
-use str0m::crypto::{CryptoError, CryptoProvider, Sha1HmacProvider, Sha1Provider, Sha256Provider};
+use str0m::crypto::{CryptoError, CryptoProvider};
 
 pub(crate) static PROVIDER: LazyLock<Arc<CryptoProvider>> = LazyLock::new(|| {
     Arc::new(CryptoProvider {
-        srtp_provider: &Ring,
-        sha1_hmac_provider: &Ring,
-        sha1_provider: &Ring,
-        sha256_provider: &Ring,
-        dtls_provider: &Ring,
+        dtls_provider: &Provider,
+        ..str0m::crypto::from_feature_flags()
     })
 });
 
 /// Building a configuration runs a self-test of the provider, so all connections share one.
 static CONFIG: LazyLock<Result<Arc<dimpl::Config>, String>> = LazyLock::new(|| {
+    let provider = dimpl::crypto::CryptoProvider {
+        signature_verification: &Provider,
+        ..dimpl::crypto::aws_lc_rs::default_provider()
+    };
     let builder = dimpl::Config::builder()
-        .with_crypto_provider(dtls::provider())
+        .with_crypto_provider(provider)
         // ICE has proved the client's address.
         .use_server_cookie(false);
-    builder.build().map(Arc::new).map_err(|it| it.to_string())
+    let config = builder.build().map_err(|error| error.to_string())?;
+    Ok(Arc::new(config))
 });
 
+/// What precedes the public key in a certificate: the OID of the curve, and the header of a bit string.
+const P256_KEY: &[u8] = b"\x06\x08\x2a\x86\x48\xce\x3d\x03\x01\x07\x03\x42\x00";
+const P384_KEY: &[u8] = b"\x06\x05\x2b\x81\x04\x00\x22\x03\x62\x00";
+
 #[derive(Debug)]
-pub(crate) struct Ring;
+struct Provider;
 
 struct Dtls(dimpl::Dtls);
 
-fn to_array<const N: usize>(bytes: impl AsRef<[u8]>) -> [u8; N] {
-    std::array::from_fn(|at| bytes.as_ref()[at])
-}
-
-impl Sha1HmacProvider for Ring {
-    fn sha1_hmac(&self, key: &[u8], payloads: &[&[u8]]) -> [u8; 20] {
-        let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, key);
-        let mut context = hmac::Context::with_key(&key);
-        for payload in payloads {
-            context.update(payload);
-        }
-        to_array(context.sign())
-    }
-}
-
-impl Sha1Provider for Ring {
-    fn sha1(&self, data: &[u8]) -> [u8; 20] {
-        to_array(digest::digest(&digest::SHA1_FOR_LEGACY_USE_ONLY, data))
-    }
-}
-
-impl Sha256Provider for Ring {
-    fn sha256(&self, data: &[u8]) -> [u8; 32] {
-        to_array(digest::digest(&digest::SHA256, data))
-    }
-}
-
-impl DtlsProvider for Ring {
-    fn generate_certificate(&self) -> Option<DtlsCert> {
-        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).ok()?;
-        let certificate = rcgen::CertificateParams::default().self_signed(&key).ok()?;
-        Some(DtlsCert {
-            certificate: certificate.der().to_vec(),
-            private_key: key.serialize_der(),
+impl SignatureVerifier for Provider {
+    /// The certificate is not parsed: the offer's fingerprint vouches for all of its bytes, and libdatachannel writes a version of
+    /// X.509 that strict parsers refuse.
+    fn verify_signature(
+        &self,
+        certificate: &[u8],
+        data: &[u8],
+        signed: &[u8],
+        hash: HashAlgorithm,
+        algorithm: SignatureAlgorithm,
+    ) -> Result<(), dimpl::CryptoError> {
+        let key_after = |prefix: &[u8], len: usize| {
+            let at = memchr::memmem::find(certificate, prefix)? + prefix.len();
+            certificate.get(at..at + len)
+        };
+        let unsupported = dimpl::CryptoError::UnsupportedSignaturePair {
+            signature: algorithm,
+            hash,
+        };
+        let keys = (key_after(P256_KEY, 65), key_after(P384_KEY, 97));
+        let (key, scheme) = match (keys, hash) {
+            _ if algorithm != SignatureAlgorithm::ECDSA => return Err(unsupported),
+            ((Some(key), _), HashAlgorithm::SHA256) => (key, &signature::ECDSA_P256_SHA256_ASN1),
+            ((Some(key), _), HashAlgorithm::SHA384) => (key, &signature::ECDSA_P256_SHA384_ASN1),
+            ((_, Some(key)), HashAlgorithm::SHA256) => (key, &signature::ECDSA_P384_SHA256_ASN1),
+            ((_, Some(key)), HashAlgorithm::SHA384) => (key, &signature::ECDSA_P384_SHA384_ASN1),
+            _ => return Err(unsupported),
+        };
+        let verified = signature::UnparsedPublicKey::new(scheme, key).verify(data, signed);
+        verified.map_err(|_| {
+            dimpl::CryptoError::OperationFailed(dimpl::CryptoOperation::VerifySignature)
         })
+    }
+}
+
+impl DtlsProvider for Provider {
+    fn generate_certificate(&self) -> Option<DtlsCert> {
+        dimpl::certificate::generate_self_signed_certificate().ok()
     }
 
     fn new_dtls(
@@ -137,5 +144,31 @@ impl DtlsInstance for Dtls {
 impl fmt::Debug for Dtls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Dtls")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use dimpl::crypto::Buf;
+
+    use super::*;
+
+    #[test]
+    fn a_signature_verifies_only_with_its_certificate_and_its_data() {
+        let [own, other] = [(); 2].map(|()| Provider.generate_certificate().unwrap());
+        let keys = CONFIG.as_ref().unwrap().crypto_provider().key_provider;
+        let (mut key, mut signed) = (keys.load_private_key(&own.private_key).unwrap(), Buf::new());
+        key.sign(b"data", HashAlgorithm::SHA256, &mut signed)
+            .unwrap();
+        let verifies = |certificate: &[u8], data: &[u8]| {
+            let (hash, algorithm) = (HashAlgorithm::SHA256, SignatureAlgorithm::ECDSA);
+            Provider
+                .verify_signature(certificate, data, &signed, hash, algorithm)
+                .is_ok()
+        };
+        assert!(verifies(&own.certificate, b"data"));
+        assert!(!verifies(&own.certificate, b"date"));
+        assert!(!verifies(&other.certificate, b"data"));
+        assert!(!verifies(&own.certificate[..40], b"data"));
     }
 }

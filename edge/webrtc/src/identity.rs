@@ -2,9 +2,8 @@
 
 use model::Secret;
 use serde::{Deserialize, Serialize};
-use str0m::crypto::dtls::DtlsProvider as _;
 
-use crate::crypto::Ring;
+use crate::crypto::PROVIDER;
 use crate::stun;
 
 /// See the [module](self). It has secrets, and is serialized only for another edge.
@@ -26,7 +25,7 @@ impl Identity {
     /// `None` if the system gives no random numbers.
     #[must_use]
     pub fn new(name: String, password: Secret) -> Option<Self> {
-        let made = Ring.generate_certificate()?;
+        let made = PROVIDER.dtls_provider.generate_certificate()?;
         Some(Self {
             name,
             password,

@@ -22,7 +22,7 @@ pub fn order_for_offload(packets: &mut [(Endpoint, Vec<u8>)]) {
         let rest = &mut packets[next..];
         let chosen = choose(rest, segment);
         let length = rest[chosen].1.len();
-        segment = Some(length).filter(|_| segment.is_none_or(|it| it <= length));
+        segment = segment.is_none_or(|it| it <= length).then_some(length);
         rest[..=chosen].rotate_right(1);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The parser of `str0m` refuses a check without PRIORITY, which FFmpeg 8.0 sends.
 
-use ring::hmac;
+use aws_lc_rs::hmac;
 
 /// Bytes 4 to 8 of every STUN message (RFC 8489, 5).
 const COOKIE: &[u8] = b"\x21\x12\xa4\x42";

@@ -50,7 +50,7 @@ def test_whip_and_whep_pass_the_services_and_a_page_recovers_from_a_drain(releas
 
     variables = {"NODE_PATH": str(PEERS / "node/node_modules"), "CHROMIUM": shutil.which("chromium-headless-shell")}
     page = f"http://{edge}:1935/live/a#webrtc"
-    viewer = clients.start("page", PEERS / "conda/bin/node", "--eval", VIEWER, page, env=os.environ | variables)
+    viewer = clients.start("page", "node", "--eval", VIEWER, page, env=os.environ | variables)
     viewer.until_more(4)
 
     release.kubectl("rollout", "restart", f"deployment/{NAME}-edge")

@@ -1,6 +1,5 @@
 //! `GET /events`: follows `/event-log` and `/overview` for one client, and sends both as server-sent events.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use api::input::{EventLogQuery, Number, OverviewQuery, PAGE_MAX};
@@ -44,7 +43,7 @@ pub(super) async fn follow(
         Err(refusal) if refusal.status == 400 => return respond(refusal),
         events => events.unwrap_or_default(),
     };
-    let (sender, receiver) = mpsc::channel::<Result<String, Infallible>>(1);
+    let (sender, receiver) = mpsc::channel::<Result<String, !>>(1);
     node::task::spawn(async move {
         let (_slot, mut due) = (slot, Instant::now());
         loop {

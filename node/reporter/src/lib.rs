@@ -83,7 +83,6 @@ impl Reporter {
     }
 
     /// Reports to the origins of the latest list until `stop` starts, and then once more, so that the last events are not lost.
-    #[must_use]
     pub fn run(
         self,
         mut lists: BoxStream<'static, Vec<Origin>>,
@@ -118,7 +117,6 @@ impl Reporter {
     }
 
     /// A report with one section.
-    #[must_use]
     pub fn report(&self, section: Section) -> Boxed<'_, NodeReport> {
         boxed(async move {
             let mut report = NodeReport::default();
@@ -263,7 +261,6 @@ impl Reporter {
 }
 
 /// The metrics of this process, and the machine that it runs on.
-#[must_use]
 pub fn process_statistics(metrics: &Metrics) -> Boxed<'_, NodeStatistics> {
     boxed(async move {
         let node::process::Machine { id, cpus, memory } = node::process::machine();

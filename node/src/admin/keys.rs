@@ -1,6 +1,6 @@
 //! New secrets.
 
-use tokio_rustls::rustls::crypto::ring;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 
 /// Draws a secret of 130 random bits.
 ///
@@ -10,7 +10,7 @@ pub fn new_key() -> Result<String, String> {
     // Without letters and digits that look alike.
     const DIGITS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
     let mut bytes = [0; 26];
-    let random = ring::default_provider().secure_random;
+    let random = aws_lc_rs::default_provider().secure_random;
     let drawn = random.fill(&mut bytes);
     drawn.map_err(|_| "this system gives no random numbers")?;
     let digits = bytes.iter().map(|byte| DIGITS[usize::from(byte % 32)]);

@@ -55,7 +55,7 @@ pub(super) fn shape<T: DeserializeOwned>(path: &str) -> Shape {
             Err(_) => table(step, inner),
         }
     });
-    match probe.deserialize::<T>().map_err(|error| error.kind) {
+    match probe.deserialize::<T>().map_err(|error| error.kind.clone()) {
         Err(Kind::UnknownField(key, keys)) if key == "?" => Shape::Table(keys),
         Err(Kind::InvalidType(_, expected)) => match expected.as_str() {
             "a sequence" => Shape::List,

@@ -203,7 +203,7 @@ impl Sources {
 
     /// A layer with the keys that are read.
     fn layer(&self, name: String, mut dict: Dict) -> Layer {
-        dict.retain(|key, _| self.part.contains(&key.as_str()) == self.is_part_read);
+        dict.retain(|key, _| self.part.contains(&key) == self.is_part_read);
         Layer { name, dict }
     }
 
@@ -317,13 +317,12 @@ impl Sources {
     }
 
     /// Parses the variable that caused an error in another way. False if there is none left.
-    pub(super) fn reread_variable(&mut self, error: &figment::Error) -> bool {
-        let layer = error.metadata.as_ref().map(|metadata| &metadata.name);
+    pub(super) fn reread_variable(&mut self, layer: Option<&str>, error: &Kind) -> bool {
         let name = layer.and_then(|layer| layer.strip_prefix("variable "));
         let Some(variable) = self.variables.iter_mut().find(|v| name == Some(&v.name)) else {
             return false;
         };
-        variable.reading = match (&error.kind, variable.reading) {
+        variable.reading = match (error, variable.reading) {
             (Kind::InvalidType(_, expected), Reading::Guess)
                 if expected.contains("sequence") || expected.contains("list") =>
             {

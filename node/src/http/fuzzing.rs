@@ -1,7 +1,6 @@
 //! The entry point of the fuzz target: a client cannot tell whether hyper or [`direct`](super::direct) answers it.
 #![expect(clippy::unwrap_used, reason = "a panic is what the fuzzer looks for")]
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -52,8 +51,8 @@ impl Hooks for Files {
             format!("{} {:?}", request.uri, request.headers),
         );
         let slices = || {
-            let slices = (0..200_u8)
-                .map(|it| Ok::<_, Infallible>(Bytes::from(vec![it; usize::from(it % 7) * 300])));
+            let slices =
+                (0..200_u8).map(|it| Ok::<_, !>(Bytes::from(vec![it; usize::from(it % 7) * 300])));
             Body::from_stream(tokio_stream::iter(slices))
         };
         let response = match &*path {

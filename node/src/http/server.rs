@@ -3,7 +3,6 @@
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -130,7 +129,7 @@ pub(super) async fn run(
                 let close = HeaderValue::from_static("close");
                 response.headers_mut().insert(header::CONNECTION, close);
             }
-            Ok::<_, Infallible>(response.map(|body| ResponseBody::new(body, work, protocol)))
+            Ok::<_, !>(response.map(|body| ResponseBody::new(body, work, protocol)))
         }
     });
     let mut streams = Streams::new();

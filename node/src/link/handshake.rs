@@ -195,7 +195,7 @@ async fn send(io: &mut Io, parts: &[&[u8]]) -> io::Result<()> {
 
 fn nonce() -> io::Result<Nonce> {
     let mut nonce = Nonce::default();
-    let random = rustls::crypto::ring::default_provider().secure_random;
+    let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
     let filled = random.fill(&mut nonce);
     filled.map_err(|_| io::Error::other("the system provides no random bytes"))?;
     Ok(nonce)

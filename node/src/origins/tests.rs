@@ -124,7 +124,7 @@ async fn the_pool_forgets_an_unused_address() {
 /// Origins whose names say after how many milliseconds they answer. The origin `0` is silent.
 fn delayed(names: &[&str]) -> Vec<Origin> {
     let (client, address) = (client(), link::duplex("origin").0);
-    let origin = |name: &&str| client.member(name, Some(&address).filter(|_| *name != "0"));
+    let origin = |name: &&str| client.member(name, (*name != "0").then_some(&address));
     names.iter().map(origin).collect()
 }
 

@@ -97,7 +97,7 @@ impl Audience {
         let mut tracker = Tracker::new(&self.raft.tables(), gap_ms, now_ms());
         let mut counts = tokio::time::interval(Duration::from_millis(COUNT_EVERY_MS));
         counts.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        for count in 0_u64.. {
+        for count in 0..u64::MAX {
             counts.tick().await;
             // This also fails while a second cluster is detected, which may end without a restart.
             let Ok(published) = self.raft.streams(usize::MAX).await else {

@@ -262,7 +262,7 @@ impl RaftTask {
             if lead.wait_for(is_up_to_date).await.is_ok() {
                 was_up_to_date = true;
             }
-            std::future::pending::<std::convert::Infallible>().await
+            std::future::pending::<!>().await
         };
         let (ended, log) = tokio::select! {
             ended = driver.run(until) => ended?,

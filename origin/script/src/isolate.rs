@@ -300,7 +300,7 @@ impl Isolate {
             handled.map_err(|_| Failure::caught(&ctx))
         });
         // A promise that fails has nobody to tell.
-        while self.runtime.is_job_pending() && self.runtime.execute_pending_job().is_ok() {}
+        let _ = self.context.with(|ctx| ctx.drain_jobs());
         self.deadline.set(None);
         self.log_limit();
         match handled {

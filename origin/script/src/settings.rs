@@ -114,7 +114,7 @@ impl Settings {
                     return Err("the elements are nested too deeply".to_owned());
                 }
                 Event::Start(element) => {
-                    let name = String::from_utf8_lossy(element.name().as_ref()).into_owned();
+                    let name = element.name().into_inner().to_owned();
                     let lower = name.to_lowercase();
                     // These are the script's own.
                     if !path.iter().any(|it| it == "applicationobject") {
@@ -133,10 +133,10 @@ impl Settings {
                     path.push(lower);
                     content.clear();
                 }
-                Event::Text(text) => content.push_str(&String::from_utf8_lossy(&text)),
-                Event::CData(text) => content.push_str(&String::from_utf8_lossy(&text)),
+                Event::Text(text) => content.push_str(&text),
+                Event::CData(text) => content.push_str(&text),
                 Event::GeneralRef(name) => {
-                    let entity = format!("&{};", String::from_utf8_lossy(&name));
+                    let entity = format!("&{};", &*name);
                     content.push_str(&quick_xml::escape::unescape(&entity).unwrap_or_default());
                 }
                 Event::End(element) => {
@@ -146,9 +146,9 @@ impl Settings {
                         "" if is_on => "true",
                         value => value,
                     };
-                    let name = String::from_utf8_lossy(element.name().into_inner());
+                    let name = element.name().into_inner();
                     is_on = false;
-                    if let Some(message) = lacking(&names, &name, value) {
+                    if let Some(message) = lacking(&names, name, value) {
                         let at = usize::try_from(reader.buffer_position()).unwrap_or(counted);
                         let passed = text.as_bytes().get(counted..at).unwrap_or_default();
                         (line, counted) = (line + memchr::memchr_iter(b'\n', passed).count(), at);
@@ -205,10 +205,10 @@ fn switch(element: &BytesStart<'_>) -> Result<Option<bool>, String> {
             .key
             .as_ref()
             .to_ascii_lowercase()
-            .starts_with(b"enable")
+            .starts_with("enable")
         {
             return Ok(Some(
-                attribute.value.trim_ascii().eq_ignore_ascii_case(b"true"),
+                attribute.value.trim_ascii().eq_ignore_ascii_case("true"),
             ));
         }
     }

@@ -123,11 +123,8 @@ async fn measure(flags: &Flags, case: Case) -> io::Result<Sample> {
         tokio::time::sleep_until(at.into()).await;
         // MediaMTX repeats the token in its playlists, and does not check it.
         let claims = json!({"on": "live", "sub": format!("viewer-{index}"), "exp": wall_micros() / 1_000_000 + 86_400});
-        let token = encode(
-            &Header::default(),
-            &claims,
-            &EncodingKey::from_secret(SECRET.as_bytes()),
-        );
+        let token = EncodingKey::from_secret(SECRET.as_bytes())
+            .and_then(|key| encode(&Header::default(), &claims, &key));
         players.spawn_local(audience.clone().watch(token.map_err(io::Error::other)?));
     }
     sleep(SETTLE * 2).await;

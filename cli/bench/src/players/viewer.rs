@@ -35,7 +35,7 @@ async fn try_watch(
     tally: &Tally,
     (stream, start): (&str, PlayStart),
     closely: bool,
-) -> io::Result<std::convert::Infallible> {
+) -> io::Result<!> {
     let mut link = Link::open(tally, stream).await?;
     link.request.start = start;
     let first = link.join(tally).await?;

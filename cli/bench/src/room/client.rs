@@ -110,7 +110,7 @@ impl Client {
         index: u32,
         mut plan: Option<Plan>,
         tally: &Tally,
-    ) -> Result<std::convert::Infallible, Failure> {
+    ) -> Result<!, Failure> {
         let timer = sleep_until(plan.map_or(tally.start, |it| it.first));
         tokio::pin!(timer);
         loop {

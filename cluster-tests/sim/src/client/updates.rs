@@ -236,7 +236,7 @@ impl Client {
         match (&waiting.what, result) {
             (What::Lock(_), CallResult::Locked { token }) => {
                 // An edge whose life has ended continues in other sessions, except for durable ones.
-                let session = Some(session).filter(|_| self.habits.durable);
+                let session = self.habits.durable.then_some(session);
                 truth.handle_lock_reported(key, token, session, name)?;
                 used.locks += 1;
                 self.tally.locked += 1;

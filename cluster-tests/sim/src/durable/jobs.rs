@@ -406,9 +406,11 @@ impl World {
             node.reported = self.now;
             let jobs = node.jobs.values().map(|it| it.status().clone());
             let rules = self.rules.iter();
-            let viewers = Some(self.demand.clone())
-                .filter(|_| number == 0)
-                .unwrap_or_default();
+            let viewers = if number == 0 {
+                self.demand.clone()
+            } else {
+                Default::default()
+            };
             let report = Report {
                 demand: viewers
                     .keys()

@@ -321,7 +321,7 @@ mod needs_system {
         let _publisher = publish(Fixture::H264, &format!("rtmp://{edge}/live/a"));
         let player = Player::open(&format!("http://{edge}/live/a/index.m3u8"));
         player.shows(2);
-        for origin in 0..3 {
+        for origin in [0, 1, 2] {
             let shown = player.last(0).unwrap();
             cluster.origins[origin].process.kill();
             player.shows(shown + 3);

@@ -230,7 +230,7 @@ mod needs_system {
             "/../client/web/tests/presenter.js"
         );
         let mut node = program("node", "nodejs");
-        node.args(["--experimental-websocket", script]).args(&urls);
+        node.arg(script).args(&urls);
         let mut presenter = Process::converse("node", &node);
         clusters.check(|slot, value, clusters| set(&mut presenter, slot, value, clusters));
         until_current_slots(&urls);

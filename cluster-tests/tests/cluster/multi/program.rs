@@ -109,12 +109,7 @@ impl Program {
                 let library = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/web/src/index.js");
                 let need = if need == Need::All { "all" } else { "one" };
                 let mut node = program("node", "nodejs");
-                node.args([
-                    "--experimental-websocket",
-                    "--input-type=module",
-                    "-e",
-                    JAVASCRIPT,
-                ]);
+                node.args(["--input-type=module", "-e", JAVASCRIPT]);
                 node.args([library, need, name]).args(urls);
                 Self::JavaScript(Box::new(Process::converse("node", &node)))
             }

@@ -36,7 +36,6 @@ fn cluster(origins: usize) -> (Cluster, Settings) {
 fn page(edges: &[SocketAddr]) -> Process {
     let library = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/web/src/index.js");
     let mut node = program("node", "nodejs");
-    node.arg("--experimental-websocket");
     node.args(["--input-type=module", "-e", PAGE, library]);
     node.args(edges.iter().map(|edge| format!("ws://{edge}/chat")));
     let page = Process::converse("page", &node);

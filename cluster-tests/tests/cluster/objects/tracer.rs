@@ -285,7 +285,7 @@ mod needs_system {
         let mut tracers = Tracers::start(&urls);
         tracers.open_tabs(&urls);
         tracers.go_on("the beginning", 3);
-        for origin in 0..3 {
+        for origin in [0, 1, 2] {
             cluster.origins[origin].process.kill();
             let what = format!("origin-{origin} is killed");
             let took = tracers.go_on(&what, 3);

@@ -25,9 +25,8 @@ mod needs_system {
         std::fs::write(folder.join("selvage.toml"), CONFIGURATION).unwrap();
         set_clock(folder, 0);
         // `SELVAGE_PROGRAM` may be static, and then loads no library.
-        let tests = std::env::current_exe().unwrap();
         let launch = Launch {
-            program: tests.ancestors().nth(2).map(|it| it.join("selvage")),
+            program: Some(selvage_cluster_tests::target::profile_dir().join("selvage")),
             ..Launch::default()
         };
         let (mut command, any) = (launch.command(), ports::any());

@@ -131,7 +131,7 @@ fn a_recording_outlives_the_disk_of_any_origin() {
         }
         copies.len() > 1 && copies.values().all(|count| *count == 2)
     });
-    for origin in 0..3 {
+    for origin in [0, 1, 2] {
         cluster.origins[origin].process.kill();
         assert_eq!(played(&url).video, whole, "without origin-{origin}");
         cluster.origins[origin].start_again();
@@ -275,7 +275,7 @@ fn an_operator_has_a_stream_recorded_whichever_origin_carries_it() {
     };
     assert_eq!(recorded(), None);
     assert_eq!(record(&admin, &["start", "live/a"]), "recording live/a\n");
-    for origin in 0..3 {
+    for origin in [0, 1, 2] {
         cluster.origins[origin].process.kill();
         if origin == 0 {
             let said = record(&admin, &["start", "live/b"]);

@@ -76,7 +76,7 @@ mod needs_system {
             Some(rest.split_once('\n')?.0.to_owned())
         });
         let mut node = program("node", "nodejs");
-        node.args(["--experimental-websocket", "--eval", SCRIPT, &endpoint]);
+        node.args(["--eval", SCRIPT, &endpoint]);
         // The queries differ, so that each URL loads a new page.
         node.arg(format!("http://{}/live/rec", site.public(0)));
         node.arg(format!("http://{}/live/rec?again#hls", site.public(0)));

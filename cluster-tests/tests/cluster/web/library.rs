@@ -342,8 +342,7 @@ mod needs_system {
                 &project,
             );
             let mut node = program("node", "nodejs");
-            // Node 22 has it without the flag, and accepts that.
-            node.args(["--experimental-websocket", "program.js"]);
+            node.arg("program.js");
             let said = run(&mut node, &project);
             assert!(said.contains("NETCONNECTION.CONNECT.SUCCESS"), "{said}");
             assert!(said.contains("success topic"), "{said}");

@@ -28,9 +28,7 @@ application.onConnect = function (client, name) {
 Client.prototype.connects = function () { return connects; };";
 
 fn node() -> Command {
-    let mut node = program("node", "nodejs");
-    node.arg("--experimental-websocket");
-    node
+    program("node", "nodejs")
 }
 
 /// Runs a scenario of `rooms.mjs`, and lets the edge fail that it names.

@@ -1,12 +1,12 @@
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
-use jsonwebtoken::{EncodingKey, crypto};
+use jsonwebtoken::{Algorithm, EncodingKey, crypto};
 use rcgen::{CertificateParams, KeyPair, PublicKeyData as _};
 use serde_json::json;
 
 use super::*;
 
-fn families(text: &str) -> Result<Vec<Family>, &'static str> {
-    from_file(text).map(|keys| keys.iter().map(|key| key.family).collect())
+fn families(text: &str) -> Result<Vec<AlgorithmFamily>, &'static str> {
+    from_file(text).map(|keys| keys.iter().map(|key| key.key.family()).collect())
 }
 
 fn wrapped(text: &str) -> String {
@@ -45,7 +45,11 @@ fn a_public_key_verifies_in_each_supported_form() {
     ] {
         for text in [format!("\u{feff}{}\r\n", form.replace('\n', "\r\n")), form] {
             let keys = from_file(&text).unwrap();
-            assert!(keys.iter().all(|key| key.family == Family::Ec), "{text}");
+            assert!(
+                keys.iter()
+                    .all(|key| key.key.family() == AlgorithmFamily::Ec),
+                "{text}"
+            );
             let verify =
                 |key: &TokenKey| crypto::verify(&signature, b"text", &key.key, Algorithm::ES256);
             assert!(keys.iter().any(|key| verify(key).unwrap()), "{text}");
@@ -77,10 +81,14 @@ fn each_key_of_a_file_has_its_own_family() {
     let text = pem("RSA PUBLIC KEY", &pkcs1) + &pem("PUBLIC KEY", &info) + &ed.public_key_pem();
     assert_eq!(
         families(&text),
-        Ok(vec![Family::Rsa, Family::Rsa, Family::Ed])
+        Ok(vec![
+            AlgorithmFamily::Rsa,
+            AlgorithmFamily::Rsa,
+            AlgorithmFamily::Ed
+        ])
     );
     let bare = STANDARD.encode(pkcs1);
-    assert_eq!(families(&bare), Ok(vec![Family::Rsa]));
+    assert_eq!(families(&bare), Ok(vec![AlgorithmFamily::Rsa]));
     assert!(families(&bare[..100]).is_err());
 }
 
@@ -140,7 +148,7 @@ proptest::proptest! {
         }
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         for secret in [STANDARD.encode(&bytes), hex, "{a pass phrase".to_owned(), "12345".to_owned()] {
-            assert_eq!(families(&secret), Ok(vec![Family::Secret]), "{secret}");
+            assert_eq!(families(&secret), Ok(vec![AlgorithmFamily::Hmac]), "{secret}");
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Opens readers, and lets those of one stream share its feed.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -98,7 +97,7 @@ impl Readers {
 
     /// Begins to read a stream for a job, which has a permit of its own.
     pub fn join(&self, grant: &Grant<Play>) -> Reader {
-        let Ok(reader) = self.join_with(grant, || Ok::<_, Infallible>(OutputCharge::free()));
+        let Ok(reader) = self.join_with(grant, || Ok::<_, !>(OutputCharge::free()));
         reader
     }
 

@@ -8,7 +8,6 @@
 //! A range of an uncertain version gets 428, so behind a load balancer, clients should resume with `If-Range`. If MP4 needs several
 //! files, the response is 300 and lists `?file=1`, `?file=2` and so on. If MP4 can carry no track, it is 406.
 
-use std::convert::Infallible;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io;
 use std::net::IpAddr;
@@ -350,7 +349,7 @@ impl Downloads {
             }
         }
         let sent = download.clients().map(|client| {
-            let new = || Ok::<_, Infallible>(Arc::new(Mutex::new(Sent::new(tag))));
+            let new = || Ok::<_, !>(Arc::new(Mutex::new(Sent::new(tag))));
             let Ok(sent) = self.begun.get_or_insert_with(&client, new);
             sent
         });

@@ -1,7 +1,5 @@
 //! Feeds a stream of the cluster into a group.
 
-use std::convert::Infallible;
-
 use client::{Error, Message, MessageKind, NetConnection, NetStream, PublishMode, StreamId};
 use jobs::wire::State;
 use model::{Class, Frame, Kind, MediaTime};
@@ -19,7 +17,7 @@ use edge_egress::{Next, Reader};
 ///
 /// # Errors
 /// Always: why the membership has ended.
-pub(super) async fn run(job: &Job, setup: &Setup, resumes: bool) -> Result<Infallible, Error> {
+pub(super) async fn run(job: &Job, setup: &Setup, resumes: bool) -> Result<!, Error> {
     job.until_not_rehearsed().await;
     let (readers, grant) = (
         &job.context.readers,

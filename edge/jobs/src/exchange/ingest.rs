@@ -1,6 +1,5 @@
 //! Publishes a stream of a group in the cluster.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use client::{
@@ -84,7 +83,7 @@ impl<'a> Standby<'a> {
     }
 
     /// Follows the stream, whatever happens. Cancel-safe.
-    pub(super) async fn wait(&mut self) -> Infallible {
+    pub(super) async fn wait(&mut self) -> ! {
         loop {
             sleep_until(self.joins).await;
             let Err(error) = self.follow().await;
@@ -99,7 +98,7 @@ impl<'a> Standby<'a> {
     ///
     /// # Errors
     /// Always: why the membership has ended.
-    async fn follow(&mut self) -> Result<Infallible, Error> {
+    async fn follow(&mut self) -> Result<!, Error> {
         let member = match &mut self.member {
             Some(member) => member,
             none @ None => none.insert(Player::begin(self.setup).await?),
@@ -138,7 +137,7 @@ impl Player {
 ///
 /// # Errors
 /// Always: why the membership has ended, or why the stream cannot be published.
-pub(super) async fn run(mut standby: Standby<'_>) -> Result<Infallible, Interruption> {
+pub(super) async fn run(mut standby: Standby<'_>) -> Result<!, Interruption> {
     let (job, setup) = (standby.job, standby.setup);
     let mut published = None;
     if standby.past.is_wanted(&standby.shown, Instant::now()) {
@@ -146,11 +145,11 @@ pub(super) async fn run(mut standby: Standby<'_>) -> Result<Infallible, Interrup
             let publishing = publish(job);
             tokio::select! {
                 publisher = publishing => publisher?,
-                ended = standby.follow() => return Ok(ended?),
+                Err(ended) = standby.follow() => return Err(ended.into()),
             }
         };
-        if let Ok(ended) = timeout(KNOWN_FOR, standby.follow()).await {
-            return Ok(ended?);
+        if let Ok(Err(ended)) = timeout(KNOWN_FOR, standby.follow()).await {
+            return Err(ended.into());
         }
         published = Published::resume(publisher, &standby).await?;
     }
@@ -172,7 +171,7 @@ pub(super) async fn run(mut standby: Standby<'_>) -> Result<Infallible, Interrup
                 job.enter(State::Idle);
                 continue;
             }
-            ended = member.membership.watch() => return Ok(ended?),
+            Err(ended) = member.membership.watch() => return Err(ended.into()),
         };
         heard = Instant::now();
         match of_stream(event) {

@@ -1,6 +1,5 @@
 //! This edge as a member of a group.
 
-use std::convert::Infallible;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,7 +83,7 @@ impl Membership {
     ///
     /// # Errors
     /// Always: why it has ended.
-    pub(super) async fn watch(&mut self) -> Result<Infallible, Error> {
+    pub(super) async fn watch(&mut self) -> Result<!, Error> {
         loop {
             tokio::select! {
                 event = self.events.next() => if event? == GroupEvent::Rejected {

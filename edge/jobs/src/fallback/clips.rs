@@ -1,6 +1,5 @@
 //! Reads and encodes the clips of fallbacks. Streams with the same rule and the same format share one.
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::io::Read as _;
 use std::path::Path;
@@ -90,7 +89,7 @@ pub(super) async fn keep_ready(
     (job, content): (&Job, Content),
     mut formats: watch::Receiver<Option<Format>>,
     ready: &Ready,
-) -> Infallible {
+) -> ! {
     loop {
         let Some(format) = *formats.borrow_and_update() else {
             let _ = formats.changed().await;
@@ -119,7 +118,7 @@ fn picture_for(job: &Job, content: Content) -> Option<Picture> {
     Picture::of(&job.context, &job.stream.path(), slot)
 }
 
-async fn insist((job, content): (&Job, Content), format: Format, ready: &Ready) -> Infallible {
+async fn insist((job, content): (&Job, Content), format: Format, ready: &Ready) -> ! {
     loop {
         let (recordings, file) = (&job.context.recordings, &job.rule.definition.slate.file);
         let granted = || grant(&job.context, file, &job.stream).ok();
@@ -130,7 +129,7 @@ async fn insist((job, content): (&Job, Content), format: Format, ready: &Ready) 
         };
         while !clip.is_withdrawn() {
             let Some((grant, generation)) = granted().zip(generation) else {
-                return pending().await;
+                pending().await
             };
             tokio::select! {
                 () = boxed(recordings.until_withdrawn(&grant, &clip.made_of, generation)) => break,
@@ -478,7 +477,7 @@ async fn run_ffmpeg(
             }
         }
         drop(stdin);
-        pending::<Infallible>().await
+        pending::<!>().await
     };
     let silent = |_| {
         Failure::new(

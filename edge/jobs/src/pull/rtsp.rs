@@ -11,7 +11,6 @@ mod describe;
 mod proxy;
 mod turns;
 
-use std::convert::Infallible;
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -104,7 +103,7 @@ async fn natively<'a>(camera: Camera<'a>, excuse: Option<&str>) -> Result<Frames
 }
 
 /// The library does not say whether it waits for its connection or for a response that it can read.
-async fn knock(endpoint: &Endpoint, is_there: &AtomicBool) -> Infallible {
+async fn knock(endpoint: &Endpoint, is_there: &AtomicBool) -> ! {
     sleep(SLOW_ANSWER).await;
     let connect = TcpStream::connect((endpoint.host.name.as_str(), endpoint.host.port));
     let is_connected = matches!(timeout(SLOW_ANSWER / 2, connect).await, Ok(Ok(_)));

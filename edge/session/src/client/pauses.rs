@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::future::poll_fn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::pin::pin;
@@ -50,7 +49,7 @@ impl Paused {
 }
 
 /// Reads the shard's encoders whenever their pauses end. Other tasks run between two rounds.
-pub async fn read_paused(paused: &Paused) -> Infallible {
+pub async fn read_paused(paused: &Paused) -> ! {
     let mut timer = pin!(tokio::time::sleep(IDLE));
     let rounds = poll_fn(|cx| {
         paused.sleeper.take();

@@ -251,7 +251,8 @@ impl Viewing {
         let track = (self.needs.main_track()).filter(|it| self.why_lacking(*it).is_some());
         self.useless_since = track.map(|_| self.useless_since.unwrap_or(now));
         let is_over = now >= self.useless_since? + USELESS_AFTER;
-        Some(Fault::new("no_media", self.needs.explain(track?))).filter(|_| is_over)
+        let track = track.filter(|_| is_over)?;
+        Some(Fault::new("no_media", self.needs.explain(track)))
     }
 
     /// Whether the viewer takes further frames of its inputs.

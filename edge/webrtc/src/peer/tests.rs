@@ -6,11 +6,10 @@ mod pacing;
 use model::Secret;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
-use str0m::crypto::Sha1HmacProvider as _;
 use str0m::ice::{StunMessage, TransId};
 
 use super::*;
-use crate::crypto::Ring;
+use crate::crypto::PROVIDER;
 use crate::{Role, stun};
 
 const PASSWORD: &str = "abcdefghijkmnpqrstuvwxyz23";
@@ -54,7 +53,7 @@ fn answer(text: &str, role: Role, identity: &mut Identity) -> Result<(Peer, Answ
 fn check(password: &str) -> Vec<u8> {
     let message = StunMessage::binding_request("server:user", TransId::new(), true, 1, 1, true);
     let mut bytes = vec![0; 200];
-    let hmac = |key: &[u8], parts: &[&[u8]]| Ring.sha1_hmac(key, parts);
+    let hmac = |key: &[u8], parts: &[&[u8]]| PROVIDER.sha1_hmac_provider.sha1_hmac(key, parts);
     let len = message.to_bytes(Some(password.as_bytes()), &mut bytes, hmac);
     bytes.truncate(len.unwrap());
     bytes
@@ -64,7 +63,9 @@ fn check(password: &str) -> Vec<u8> {
 fn check_without_priority(password: &str) -> Vec<u8> {
     let mut bytes =
         b"\0\x01\0\x2c\x21\x12\xa4\x42transaction.\0\x06\0\x0bserver:user\0\0\x25\0\0".to_vec();
-    let signature = Ring.sha1_hmac(password.as_bytes(), &[&bytes]);
+    let signature = PROVIDER
+        .sha1_hmac_provider
+        .sha1_hmac(password.as_bytes(), &[&bytes]);
     bytes[3] += 8;
     [
         &bytes[..],

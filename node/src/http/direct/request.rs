@@ -11,7 +11,6 @@ use crate::http::host;
 use crate::limits::HTTP_HEAD;
 
 /// What bytes begin with.
-#[expect(clippy::large_enum_variant, reason = "it is never stored")]
 pub(super) enum Parsed {
     /// Too few to tell.
     Partial,

@@ -367,7 +367,8 @@ impl Broadcasts {
         let unchanged = {
             let tables = self.raft.tables();
             let mut draft = Draft::new(&tables);
-            Some(observe(&mut draft)).filter(|_| draft.changed().next().is_none())
+            let pending = observe(&mut draft);
+            draft.changed().next().is_none().then_some(pending)
         };
         let stored = match unchanged {
             Some(pending) => Ok(pending),

@@ -155,7 +155,7 @@ fn no_member_that_is_listed_as_working_says_that_it_does_nothing() {
     // `api.missing("Class.member")`, and `api.lacking(Class, ["member", …])`.
     let single = code.split("api.missing(\"").skip(1).filter_map(|rest| {
         let (class, member) = rest.split('"').next()?.split_once('.')?;
-        Some((class, vec![member])).filter(|_| !class.contains(' '))
+        (!class.contains(' ')).then(|| (class, vec![member]))
     });
     let lists = code.split("api.lacking(").skip(1).filter_map(|rest| {
         let (class, members) = rest.split(']').next()?.split_once(',')?;

@@ -204,7 +204,7 @@ impl Assembly {
 
     fn close_batch(&mut self) {
         if !self.frames.is_empty() {
-            // The open batch keeps its memory, so that it need not grow again.
+            #[expect(clippy::drain_collect, reason = "the open batch keeps its memory")]
             let frames = self.frames.drain(..).collect();
             let ingest_micros = std::mem::take(&mut self.ingest_micros);
             self.counted.batches += 1;

@@ -108,7 +108,7 @@ impl ApiReply {
     /// The body of an error of the API. `None` for a success, and for the error page of a proxy.
     #[must_use]
     pub fn error_body(&self) -> Option<ErrorBody> {
-        let body = Some(&self.body).filter(|_| self.status >= 400)?;
+        let body = (self.status >= 400).then_some(&self.body)?;
         ErrorBody::deserialize(&serde_json::from_slice::<Value>(body).ok()?).ok()
     }
 

@@ -71,7 +71,7 @@ fn stage(role: u8, now: Instant) -> Node {
 /// never encode.
 fn script(node: &mut Node, input: &[u8], now: Instant) {
     let mut now = now;
-    for step in input.chunks_exact(12).take(64) {
+    for step in input.as_chunks::<12>().0.iter().take(64) {
         let near = |byte: u8, value: u64| match byte {
             0..=200 => u64::from(byte % 8),
             201..=250 => (value + u64::from(byte % 5)).saturating_sub(2),

@@ -1,7 +1,5 @@
 //! What an applied entry did.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use model::{EdgeLife, LogIndex, SessionId};
 
@@ -105,8 +103,8 @@ pub enum Answer {
 }
 
 /// For types that have no answers of their own.
-impl From<Infallible> for Answer {
-    fn from(never: Infallible) -> Self {
+impl From<!> for Answer {
+    fn from(never: !) -> Self {
         match never {}
     }
 }

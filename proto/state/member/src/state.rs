@@ -4,7 +4,6 @@
 //!   format u8 | index u64 | term u64 | length u32 | membership | ledger
 //! ```
 
-use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -67,7 +66,7 @@ impl Snapshot {
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut all = BytesMut::new();
-        let Ok(()) = self.write::<Infallible>(&mut |piece| {
+        let Ok(()) = self.write::<!>(&mut |piece| {
             all.extend_from_slice(piece);
             Ok(())
         });

@@ -5,7 +5,6 @@
 
 mod hyper;
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::process::ExitCode;
@@ -70,7 +69,7 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
     exit::report(Err(here("the floor has failed", source)))
 }
 
-async fn run(flags: &Flags) -> io::Result<Infallible> {
+async fn run(flags: &Flags) -> io::Result<!> {
     let files = Files {
         cert: "cert.pem".into(),
         key: "key.pem".into(),
@@ -88,7 +87,7 @@ async fn run(flags: &Flags) -> io::Result<Infallible> {
     serve(socket.listen(4096)?, protocol, flags.bits).await
 }
 
-async fn serve(listener: TcpListener, protocol: Protocol, bits: u64) -> io::Result<Infallible> {
+async fn serve(listener: TcpListener, protocol: Protocol, bits: u64) -> io::Result<!> {
     let newest = Newest::default();
     node::task::spawn(newest.clone().produce(bits));
     loop {
@@ -106,7 +105,7 @@ async fn serve(listener: TcpListener, protocol: Protocol, bits: u64) -> io::Resu
     }
 }
 
-async fn serve_http1(mut tcp: TcpStream, newest: &Newest) -> io::Result<Infallible> {
+async fn serve_http1(mut tcp: TcpStream, newest: &Newest) -> io::Result<!> {
     let mut request = Vec::with_capacity(512);
     loop {
         if tcp.read_buf(&mut request).await? == 0 {
@@ -119,7 +118,7 @@ async fn serve_http1(mut tcp: TcpStream, newest: &Newest) -> io::Result<Infallib
     }
 }
 
-async fn serve_http2(tcp: TcpStream, tls: &TlsAcceptor, newest: &Newest) -> io::Result<Infallible> {
+async fn serve_http2(tcp: TcpStream, tls: &TlsAcceptor, newest: &Newest) -> io::Result<!> {
     /// The default of `SETTINGS_MAX_FRAME_SIZE`.
     const FRAME_MAX: usize = 16_384;
     let mut io = tls.accept(tcp).await?;
@@ -165,7 +164,7 @@ impl Newest {
             },
         );
         let mut ticks = tokio::time::interval(Duration::from_millis(500));
-        for number in 0_u64.. {
+        for number in 0..u64::MAX {
             ticks.tick().await;
             // The frame that ends the part is published now.
             let stamp = wall_micros() - 1_000_000 / FRAME_RATE;

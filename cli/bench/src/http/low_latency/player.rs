@@ -3,7 +3,6 @@
 //! All get the same playlist but for their tokens, so only the first one reads it. That keeps them cheaper than any server.
 
 use std::cell::{Cell, RefCell};
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -65,7 +64,7 @@ impl Audience {
         self.lost.borrow_mut().push(why);
     }
 
-    async fn play(&self, token: &str) -> io::Result<Infallible> {
+    async fn play(&self, token: &str) -> io::Result<!> {
         let mut transport = match &self.tls {
             None => Transport::Http1(http1::Client::connect(self.server).await?),
             Some(tls) => {

@@ -167,7 +167,7 @@ impl World<'_> {
         } else {
             0
         };
-        let sealed_by = Some(log).filter(|_| log == NEIGHBOUR || self.dice.in_thousand(500));
+        let sealed_by = (log == NEIGHBOUR || self.dice.in_thousand(500)).then_some(log);
         for finished in self.session(epoch, self.origins.now_ms - age_ms, sealed_by) {
             let content = self.arrive(&finished, log);
             self.note(format_args!(

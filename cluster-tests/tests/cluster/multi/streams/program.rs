@@ -83,7 +83,7 @@ impl Program {
             let names =
                 |row: &Vec<Stream>| Vec::from_iter(row.iter().map(|it| &*it.name)).join(",");
             let mut node = program("node", "nodejs");
-            node.args(["--experimental-websocket", script, &renews.to_string()]);
+            node.args([script, &renews.to_string()]);
             node.args(urls).args(rows.iter().map(names));
             return Self::JavaScript(Box::new(Process::converse("node", &node)));
         }

@@ -31,8 +31,7 @@ impl Worker {
         if let Language::JavaScript = language {
             let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/web/tests/worker.js");
             let mut node = program("node", "nodejs");
-            node.args(["--experimental-websocket", script, name])
-                .args(urls);
+            node.args([script, name]).args(urls);
             return Self::JavaScript(Box::new(Process::converse(name, &node)), 0);
         }
         let ((commands, inbox), (outbox, reports)) = (unbounded_channel(), mpsc::channel());

@@ -74,8 +74,8 @@ pub fn run(input: &[u8]) {
         waiting: Vec::new(),
         granted: Vec::new(),
     };
-    for operation in input.chunks_exact(2).take(512) {
-        run.apply(operation[0], operation[1]);
+    for &[what, how] in input.as_chunks().0.iter().take(512) {
+        run.apply(what, how);
         run.review();
     }
 }

@@ -208,7 +208,7 @@ impl Gate {
     }
 
     fn opening(&self, stream: &StreamKey, now: Now) -> Option<Opening> {
-        let stream = Some(stream).filter(|_| !self.opened.is_empty())?;
+        let stream = (!self.opened.is_empty()).then_some(stream)?;
         let at = *self.opened.get(&self.owner_of(stream)?)?;
         let is_recent = now.uptime < at + PAST_KEPT;
         Some(Opening {

@@ -7,8 +7,6 @@
 //! and it is written and read in [`pieces`](crate::codec::pieces): another thread can do that while
 //! the ledger applies entries.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use model::{LogIndex, ObjectKey, SessionId, SlotName, SlotValue};
 
@@ -154,7 +152,7 @@ impl Snapshot {
     }
 
     fn each_piece(&self, mut each: impl FnMut(&[u8])) {
-        let Ok(()) = self.write::<Infallible>(&mut |piece| {
+        let Ok(()) = self.write::<!>(&mut |piece| {
             each(piece);
             Ok(())
         });

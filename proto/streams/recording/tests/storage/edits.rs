@@ -280,7 +280,7 @@ proptest! {
         delay in prop::sample::select(vec![0, STEP, 2 * STEP]),
     ) {
         let cuts: Vec<i32> = cuts.into_iter().collect();
-        let parts: Vec<_> = cuts.chunks_exact(2).map(|it| it[0]..it[1]).collect();
+        let parts: Vec<_> = cuts.as_chunks().0.iter().map(|&[start, end]| start..end).collect();
         let edits = parts.iter().map(|it| [(it.end - it.start) * STEP, it.start * STEP + delay]);
         let file = File { delay, ..video(&edits.collect::<Vec<_>>()) };
         let Ok(sent) = file.sent() else {

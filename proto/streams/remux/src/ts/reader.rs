@@ -258,7 +258,12 @@ impl Reader {
         };
         (self.tables.program, self.findings) = (Some(program), findings);
         // An older PAT must not begin another probe here. The next one does, if the program is gone.
-        let mut packets = probe.packets.chunks_exact(PACKET).map(Packet::new);
+        let mut packets = probe
+            .packets
+            .as_chunks::<PACKET>()
+            .0
+            .iter()
+            .map(|packet| Packet::new(packet));
         for index in 0.. {
             if probe.losses.binary_search(&index).is_ok() {
                 self.note_loss();

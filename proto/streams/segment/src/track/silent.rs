@@ -88,7 +88,7 @@ fn silent_mp3(track: &Track, sample: &[u8]) -> Option<Bytes> {
         _ => return None,
     };
     let mut frame = vec![0xff, version | 1, 0x10 | rate & 0x0c, mode & 0xcf];
-    let len = bytes_times_hertz / track.timescale.get();
+    let len = bytes_times_hertz / track.timescale;
     frame.resize(usize::try_from(len).ok()?, 0);
     Some(frame.into())
 }

@@ -1,3 +1,8 @@
+#![expect(
+    clippy::single_range_in_vec_init,
+    reason = "acknowledgements are lists of ranges"
+)]
+
 use std::ops::RangeInclusive;
 
 use proptest::collection::vec;

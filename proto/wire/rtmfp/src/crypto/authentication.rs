@@ -121,8 +121,8 @@ fn end(rest: &[u8], len: usize) -> ([[u8; BLOCK]; 2], usize) {
 
 fn digest(state: State) -> [u8; 32] {
     let mut bytes = [0; 32];
-    for (to, word) in bytes.chunks_exact_mut(4).zip(state) {
-        to.copy_from_slice(&word.to_be_bytes());
+    for (to, word) in bytes.as_chunks_mut().0.iter_mut().zip(state) {
+        *to = word.to_be_bytes();
     }
     bytes
 }
@@ -169,7 +169,7 @@ mod side {
         let words = blocks.map(|block| block.as_chunks::<4>().0);
         let mut schedule = [u32x4::splat(0); 64];
         for at in 0..16 {
-            schedule[at] = u32x4::new(words.map(|words| u32::from_be_bytes(words[at])));
+            schedule[at] = u32x4::from_array(words.map(|words| u32::from_be_bytes(words[at])));
         }
         for at in 16..64 {
             let (x, y) = (schedule[at - 15], schedule[at - 2]);

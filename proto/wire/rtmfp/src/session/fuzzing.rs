@@ -85,8 +85,7 @@ pub fn flow(operations: &[u8], start: Instant) {
     let mut got: Vec<(ReceiveId, u64)> = Vec::new();
     let mut wire: VecDeque<(bool, Vec<u8>)> = VecDeque::new();
     let mut now = start;
-    for pair in operations.chunks_exact(2).take(400) {
-        let [what, how] = *pair else { break };
+    for &[what, how] in operations.as_chunks().0.iter().take(400) {
         let at = usize::from(how) % flows.len().max(1);
         let len = usize::from(how) * 23;
         match what % 10 {

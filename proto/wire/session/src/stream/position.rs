@@ -48,7 +48,7 @@ impl Stream {
         // The statuses of a new play come first.
         let name = match (&self.state, &self.last) {
             (State::Playing { name, .. }, _) => Some(name),
-            (State::AwaitingPlay { play, .. }, _) => Some(&play.name).filter(|_| play.is_replay),
+            (State::AwaitingPlay { play, .. }, _) => play.is_replay.then_some(&play.name),
             (_, last) => last.as_ref().map(|play| &play.name),
         };
         if let Some(name) = name {

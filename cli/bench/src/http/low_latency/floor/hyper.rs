@@ -1,6 +1,5 @@
 //! The floor's responses through `node::http`, which uses hyper. The difference to the floor is the cost of a complete HTTP/2 server.
 
-use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -15,11 +14,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::Newest;
 
-pub(super) async fn serve(
-    tcp: TcpStream,
-    tls: &TlsAcceptor,
-    newest: Newest,
-) -> io::Result<Infallible> {
+pub(super) async fn serve(tcp: TcpStream, tls: &TlsAcceptor, newest: Newest) -> io::Result<!> {
     let connection = Connection {
         peer: tcp.peer_addr()?,
         io: Box::new(tls.accept(tcp).await?),

@@ -64,7 +64,7 @@ impl Schedule {
         let hash = numbers
             .chain([row.version.0])
             .fold(digest.hash, Digest::mix);
-        let hash = Some(hash).filter(|_| !digest.needs_care);
+        let hash = (!digest.needs_care).then_some(hash);
         let recording = row.row.unwrap_or_default();
         let missing = digest.missing(key, &members.name, &recording, &others, members.copies);
         let remembered = hash.filter(|hash| settled.get(&stream) == Some(hash));
