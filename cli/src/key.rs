@@ -152,9 +152,11 @@ fn read(path: &Path) -> Result<String, Failure> {
         true => node::text::read_from(std::io::stdin().lock(), KEY_FILE_MAX),
         false => node::text::read(path, KEY_FILE_MAX),
     };
-    let text = text.map_err(|source| Failure::File {
-        path: format!("--key-file {}", node::config::nameable(path).display()),
-        source,
+    let text = text.map_err(|source| {
+        Failure::file(
+            format!("--key-file {}", node::config::nameable(path).display()),
+            source,
+        )
     })?;
     let mut lines = text.lines().map(str::trim);
     let key = lines.find(|line| !line.is_empty() && !line.starts_with('#'));

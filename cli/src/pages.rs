@@ -32,8 +32,5 @@ pub(crate) fn completions(flags: &Completions, mut command: clap::Command) -> Ex
 /// Runs `selvage man`.
 pub(crate) fn man(flags: &Man, command: clap::Command) -> ExitCode {
     let written = clap_mangen::generate_to(command, &flags.dir);
-    exit::report(written.map_err(|source| Failure::File {
-        path: flags.dir.display().to_string(),
-        source,
-    }))
+    exit::report(written.map_err(|source| Failure::file(flags.dir.display(), source)))
 }

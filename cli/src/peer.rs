@@ -108,7 +108,7 @@ async fn chat(flags: &Flags) -> Result<(), Failure> {
             },
             Some((peer, what)) = peer_events.recv() => chat.handle_event(peer, what).await?,
             event = events.next() => chat.handle_server_event(event?),
-            () = until(due) => if let Some(media) = &mut media {
+            () = node::clock::sleep_until(due) => if let Some(media) = &mut media {
                 media.send(&chat.own).await?;
             },
             interrupted = &mut interrupted => {
@@ -203,18 +203,12 @@ struct Chat {
 }
 
 /// The stream of another participant.
-#[derive(Default)]
+#[derive(Default, derive_more::Display)]
+#[display("{} messages of media, {} bytes", media.0, media.1)]
 struct Other {
     stream: Option<NetStream>,
     /// Audio and video messages, and their bytes.
     media: (u64, usize),
-}
-
-impl std::fmt::Display for Other {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (messages, bytes) = self.media;
-        write!(f, "{messages} messages of media, {bytes} bytes")
-    }
 }
 
 /// An event of a stream: another participant's or our own.
@@ -439,13 +433,6 @@ impl Media {
             });
             return Ok(());
         }
-    }
-}
-
-pub(crate) async fn until(due: Option<Instant>) {
-    match due {
-        Some(due) => tokio::time::sleep_until(due.into()).await,
-        None => std::future::pending().await,
     }
 }
 

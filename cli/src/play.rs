@@ -362,10 +362,7 @@ impl Sink {
     }
 
     fn failed(&self, source: io::Error) -> Failure {
-        Failure::File {
-            path: self.path.clone(),
-            source,
-        }
+        Failure::file(self.path.clone(), source)
     }
 
     /// Writes the rest. Returns the size of a file that was written.

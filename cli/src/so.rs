@@ -15,7 +15,9 @@ use client::{Change, SoOutcome, code_name};
 use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
 
-use self::object::{Object, sleep_until};
+use node::clock::sleep_until;
+
+use self::object::Object;
 use crate::json;
 use crate::mirror::{self, say};
 use crate::remote::{Servers, seconds, split_urls, warn};

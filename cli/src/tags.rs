@@ -1,12 +1,12 @@
 //! Reads the tags of an FLV file that may be damaged, truncated or of another format.
 
 use std::collections::VecDeque;
-use std::io::{self, Read as _, Seek as _};
+use std::io::{Read as _, Seek as _};
 use std::path::{Path, PathBuf};
 
 use bytes::BytesMut;
+use flv::Error;
 use flv::file::{Damage, Gap, Piece, Repairer, Tag};
-use flv::{Error, Misbehaviour};
 
 use cli_exit::Failure;
 
@@ -38,7 +38,8 @@ pub(crate) struct Tags {
 impl Tags {
     /// Opens a file with at least one tag.
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
-        let file = std::fs::File::open(path).map_err(|source| failed(path, source))?;
+        let file =
+            std::fs::File::open(path).map_err(|source| Failure::file(path.display(), source))?;
         let mut this = Self {
             path: path.to_owned(),
             file,
@@ -76,7 +77,7 @@ impl Tags {
     pub(crate) fn restart(&mut self) -> Result<(), Failure> {
         self.file
             .rewind()
-            .map_err(|source| failed(&self.path, source))?;
+            .map_err(|source| Failure::file(self.path.display(), source))?;
         self.reader = Repairer::new();
         self.input.clear();
         self.is_over = false;
@@ -100,13 +101,13 @@ impl Tags {
                     return Ok(None);
                 }
                 Ok(None) => {}
-                Err(Error::PeerMisbehaved(Misbehaviour::NotFlv)) => {
+                Err(Error::NotFlv) => {
                     return Err(self.wrong(&another_kind(&self.path, &self.input)));
                 }
                 Err(error) => return Err(self.wrong(&error.to_string())),
             }
             let read = self.file.read(&mut self.chunk);
-            let read = read.map_err(|source| failed(&self.path, source))?;
+            let read = read.map_err(|source| Failure::file(self.path.display(), source))?;
             self.is_over = read == 0;
             self.input
                 .extend_from_slice(self.chunk.get(..read).unwrap_or_default());
@@ -148,13 +149,6 @@ impl Tags {
             path: self.path.display().to_string(),
             why: why.to_owned(),
         }
-    }
-}
-
-fn failed(path: &Path, source: io::Error) -> Failure {
-    Failure::File {
-        path: path.display().to_string(),
-        source,
     }
 }
 

@@ -38,6 +38,8 @@ use crate::{Error, PeerId, Scheme, Target, What};
 /// [`Connection::publish`] and [`Connection::play`] turn it into a [`Publisher`](crate::Publisher)
 /// or a [`Player`](crate::Player). For anything else (several streams, calls in both directions)
 /// use [`Connection::session`], and then await [`Connection::next_event`] or [`Connection::flush`].
+#[derive(derive_more::Debug)]
+#[debug("Connection({session:?}, over: {end:?})")]
 pub struct Connection {
     wire: Wire,
     scheme: Scheme,
@@ -347,17 +349,6 @@ fn is_pong(message: &Message) -> bool {
             UserControl::decode(&message.payload),
             Ok(UserControl::PingResponse(_))
         )
-}
-
-impl std::fmt::Debug for Connection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Connection")
-            .field("session", &self.session)
-            .field("unsent", &self.wire.unsent())
-            .field("events", &self.events.len())
-            .field("over", &self.end)
-            .finish_non_exhaustive()
-    }
 }
 
 impl EndReason {

@@ -7,7 +7,6 @@ pub(crate) mod progress;
 pub(crate) mod publish;
 pub(crate) mod splice;
 
-use std::future::Future;
 use std::hash::{BuildHasher as _, RandomState};
 use std::pin::Pin;
 use std::time::Instant;

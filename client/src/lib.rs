@@ -88,6 +88,7 @@ mod publisher;
 mod resume;
 mod room;
 mod sync;
+mod timer;
 mod tls;
 mod traces;
 mod transport;

@@ -52,7 +52,6 @@ mod server;
 mod source;
 mod token;
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -61,7 +60,6 @@ use bytes::Bytes;
 use model::{ObjectKind, ObjectName, SessionId, SlotName, SlotValue};
 use session::{PublishMode, RequestId};
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio_rustls::rustls::crypto::aws_lc_rs;
 
 use self::driver::{Driver, Job, Primary};
 use self::history::Expected;
@@ -554,16 +552,7 @@ fn split(path: &str) -> Result<(ObjectName, SlotName), Error> {
 
 /// A random ID that cannot be guessed: servers trust its holder to be this client.
 fn identity() -> SessionId {
-    let mut bytes = [0; 16];
-    if aws_lc_rs::default_provider()
-        .secure_random
-        .fill(&mut bytes)
-        .is_ok()
-    {
-        return SessionId(u128::from_be_bytes(bytes));
-    }
-    let half = || u128::from(RandomState::new().hash_one(0));
-    SessionId(half() << 64 | half())
+    SessionId(u128::from_be_bytes(crate::random_bytes()))
 }
 
 #[cfg(test)]

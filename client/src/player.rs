@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::time::Instant;
 
-use model::{Frame, Kind, Unwrapper};
-use rtmp::{Message, MessageKind, StreamId};
+use model::{Frame, Unwrapper};
+use rtmp::{Message, StreamId};
 use session::client::{Event, PlayRequest, Progress, Status};
 
 use crate::handover::play::{Step, Switch};
@@ -15,6 +15,8 @@ use crate::handover::{self, Reconnect};
 use crate::{Arrival, Connection, Error};
 
 /// A connection that plays one stream.
+#[derive(derive_more::Debug)]
+#[debug("Player({connection:?}, {stream:?})")]
 pub struct Player {
     connection: Connection,
     stream: StreamId,
@@ -194,15 +196,8 @@ impl Player {
     /// Why the connection failed, or [`Error::Media`].
     pub async fn next_frame(&mut self) -> Result<Option<(Frame, Instant)>, Error> {
         while let Some(arrival) = self.next_message().await? {
-            let kind = match arrival.message.kind {
-                MessageKind::Audio => Kind::Audio,
-                MessageKind::Video => Kind::Video,
-                MessageKind::DataAmf0 | MessageKind::DataAmf3 => Kind::Data,
-                MessageKind::UserControl
-                | MessageKind::SharedObjectAmf3
-                | MessageKind::CommandAmf3
-                | MessageKind::SharedObjectAmf0
-                | MessageKind::CommandAmf0 => continue,
+            let Some(kind) = arrival.message.kind.frame() else {
+                continue;
             };
             let time = self.clock.unwrap(arrival.message.time);
             let frame = flv::frame(kind, time, arrival.message.payload).map_err(Error::Media)?;
@@ -313,15 +308,5 @@ impl Player {
         }
         self.ended = Some(how.clone());
         Some(Item::Ended(how))
-    }
-}
-
-impl std::fmt::Debug for Player {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Player")
-            .field("connection", &self.connection)
-            .field("stream", &self.stream)
-            .field("switch", &self.switch)
-            .finish_non_exhaustive()
     }
 }

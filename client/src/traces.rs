@@ -100,6 +100,8 @@ impl Traces {
 }
 
 /// The span of a request, if it is traced.
+#[derive(derive_more::Debug)]
+#[debug("Traced({:?})", self.is_wanted())]
 pub(crate) struct Traced(Option<Box<dyn Span>>);
 
 impl Traced {
@@ -120,11 +122,5 @@ impl Traced {
         if let Some(span) = &mut self.0 {
             span.fail(why);
         }
-    }
-}
-
-impl Debug for Traced {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_tuple("Traced").field(&self.is_wanted()).finish()
     }
 }

@@ -42,7 +42,6 @@ mod heaps;
 mod memory;
 mod report;
 
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -62,7 +61,8 @@ const LIMIT_EVERY: Duration = Duration::from_secs(5);
 const RELEASED_ABOVE: u64 = 4;
 
 /// The budget. Clones are the same.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Budget")]
 pub struct Budget(Arc<Shared>);
 
 struct Shared {
@@ -210,12 +210,6 @@ impl Budget {
 
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.state.lock()
-    }
-}
-
-impl fmt::Debug for Budget {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Budget").finish_non_exhaustive()
     }
 }
 

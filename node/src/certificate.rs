@@ -33,6 +33,8 @@ pub fn kept(dir: &Path) -> io::Result<Files> {
 }
 
 /// Certificates for mutual TLS, in PEM.
+#[derive(derive_more::Debug)]
+#[debug("ForLinks")]
 pub struct ForLinks {
     /// The authority. Its key is not kept.
     pub ca: String,
@@ -40,12 +42,6 @@ pub struct ForLinks {
     pub cert: String,
     /// Its key.
     pub key: String,
-}
-
-impl std::fmt::Debug for ForLinks {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("ForLinks").finish_non_exhaustive()
-    }
 }
 
 /// Makes an authority, and one certificate with this name for servers and clients. Neither expires.

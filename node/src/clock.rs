@@ -29,6 +29,14 @@ pub fn now_ms() -> u64 {
     u64::try_from(since_1970().as_millis()).unwrap_or(u64::MAX)
 }
 
+/// Sleeps until a deadline, or for ever if there is none.
+pub async fn sleep_until(deadline: Option<impl Into<tokio::time::Instant>>) {
+    match deadline {
+        Some(at) => tokio::time::sleep_until(at.into()).await,
+        None => std::future::pending().await,
+    }
+}
+
 /// The monotonic time of the runtime, which tests can pause.
 #[must_use]
 pub fn now() -> Instant {

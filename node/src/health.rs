@@ -2,7 +2,7 @@
 //!
 //! | path | 200 if | 503 with the reason means |
 //! |---|---|---|
-//! | `/livez` | the process answers, and [`Health::fail`] was not called | restart it |
+//! | `/livez` | the process answers | restart it |
 //! | `/startupz` | [`Health::started`] was called | wait longer |
 //! | `/readyz` | started, not draining, and each [`Condition`] holds | send it no clients |
 //! | `/servingz` | as `/readyz`, but also during the drain of a process that is being terminated | the same |
@@ -11,8 +11,6 @@
 //! clients to a terminating pod in any case, but ends its UDP flows as soon as that probe fails.
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use axum::Router;
@@ -41,7 +39,6 @@ struct Inner {
 #[derive(Debug, Default)]
 struct State {
     started: bool,
-    failed: Option<String>,
     /// The reasons of conditions that do not hold, by name.
     conditions: BTreeMap<&'static str, Option<String>>,
 }
@@ -73,12 +70,6 @@ impl Health {
         self.change(|state| state.started = true);
     }
 
-    /// Reports that the process must be restarted.
-    pub fn fail(&self, reason: impl Into<String>) {
-        let reason = reason.into();
-        self.change(|state| state.failed = Some(reason));
-    }
-
     /// Adds a condition of readiness, such as `origins reachable`. It does not hold until
     /// [`Condition::hold`] is called. Two handles of one name are the same condition.
     pub fn condition(&self, name: &'static str) -> Condition {
@@ -92,11 +83,6 @@ impl Health {
             health: self.clone(),
             name,
         }
-    }
-
-    /// The answer to `/livez`.
-    pub fn live(&self) -> Verdict {
-        self.read(|state| state.failed.clone().map_or(Verdict::Ok, Verdict::Not))
     }
 
     /// The answer to `/startupz`.
@@ -134,13 +120,7 @@ impl Health {
                 .iter()
                 .filter_map(|(name, why)| Some(format!("{} (required: {name})", why.as_ref()?)));
             let starting = (!state.started).then(|| "starting".to_owned());
-            let reasons: Vec<_> = state
-                .failed
-                .iter()
-                .cloned()
-                .chain(starting)
-                .chain(unmet)
-                .collect();
+            let reasons: Vec<_> = starting.into_iter().chain(unmet).collect();
             if reasons.is_empty() {
                 Verdict::Ok
             } else {
@@ -166,18 +146,10 @@ impl Health {
             get(move || std::future::ready(answer(&ask(&health))))
         };
         Router::new()
-            .route("/livez", route(Self::live))
+            .route("/livez", route(|_| Verdict::Ok))
             .route("/readyz", route(Self::ready))
             .route("/servingz", route(Self::serving))
             .route("/startupz", route(Self::startup))
-    }
-
-    /// Binds the listener of these paths. Port 0 takes a free port.
-    ///
-    /// # Errors
-    /// The system refuses the address.
-    pub async fn bind(&self, addr: SocketAddr) -> io::Result<Server> {
-        Server::bind(addr, self.router()).await
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -229,7 +201,7 @@ mod tests {
 
     use super::*;
 
-    async fn ask(addr: SocketAddr, path: &str) -> (u16, String) {
+    async fn ask(addr: std::net::SocketAddr, path: &str) -> (u16, String) {
         let mut io = TcpStream::connect(addr).await.unwrap();
         let request = format!("GET {path} HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n");
         io.write_all(request.as_bytes()).await.unwrap();
@@ -247,7 +219,9 @@ mod tests {
         let drain = Drain::new();
         let health = Health::new(drain.clone());
         let origins = health.condition("origins reachable");
-        let server = health.bind(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let server = crate::http::Server::bind(([127, 0, 0, 1], 0).into(), health.router())
+            .await
+            .unwrap();
         let addr = server.addr();
         assert_ne!(addr.port(), 0);
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
@@ -274,11 +248,6 @@ mod tests {
         assert_eq!(ask(addr, "/readyz").await, (503, "draining\n".into()));
         assert_eq!(ask(addr, "/servingz").await, (200, "ok\n".into()));
 
-        health.fail("the log cannot be written");
-        assert_eq!(
-            ask(addr, "/livez").await,
-            (503, "the log cannot be written\n".into())
-        );
         assert_eq!(ask(addr, "/nonsense").await.0, 404);
         stop.send(()).unwrap();
         serving.await.unwrap().unwrap();

@@ -12,12 +12,12 @@
 //!        │
 //!   Drain ── shutdown::on_signals                      1st SIGTERM drains, 2nd ends at once
 //!        │
-//!   Health ── bind ── announce::listening              /livez /readyz /startupz /metrics
+//!   Health ── announce::listening                      /livez /readyz /startupz /metrics
 //!        │
 //!   link::Listener ── incoming ── link::server         gRPC for the other role
 //!   resolve::follow ── origins::Client                 …and to it
 //!        │
-//!   drain.draining() ── drain.idle_within(grace) ── guard.shutdown()
+//!   drain.draining() ── the role ends its work ── guard.shutdown()
 //! ```
 //!
 //! # The modules
@@ -40,7 +40,7 @@
 //! | [`task`] | starting tasks, with little generic code |
 //! | [`budget`](mod@budget) | the memory that clients may cause |
 //! | [`descriptors`] | the limit of open files, and its division |
-//! | [`shutdown`] | draining, and waiting for the remaining work |
+//! | [`shutdown`] | draining, and the count of the remaining work |
 //! | [`link`] | gRPC connections over TCP, TLS, Unix sockets and memory, and how they are re-established |
 //! | [`origins`] | the client for calls to origins, which knows the silent ones |
 //! | [`failure`] | errors that are only printed |
@@ -59,11 +59,10 @@
 //! use node::link::{self, Listener};
 //! use node::shutdown::Drain;
 //! use node::{announce, telemetry};
-//! use std::time::Duration;
 //!
 //! let drain = Drain::new();
 //! let health = Health::new(drain.clone());
-//! let probes = health.bind(([127, 0, 0, 1], 0).into()).await?;
+//! let probes = node::http::Server::bind(([127, 0, 0, 1], 0).into(), health.router()).await?;
 //! announce::listening("origin-0", "http", probes.addr());
 //! let probing = tokio::spawn(probes.run(std::future::pending()));
 //!
@@ -78,8 +77,6 @@
 //!
 //! # drain.start(); // The first SIGTERM does this, by way of `shutdown::on_signals`.
 //! serving.await?;
-//! let left = drain.idle_within(Duration::from_secs(30)).await;
-//! assert_eq!(left, Ok(()));
 //! probing.abort();
 //! # Ok(()) }
 //! ```

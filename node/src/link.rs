@@ -34,7 +34,6 @@ mod release;
 mod secret;
 mod tls;
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -194,7 +193,8 @@ impl crate::config::Validate for Settings {
 }
 
 /// The TLS configuration of clients.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("ClientTls({server_name:?})")]
 pub struct ClientTls {
     /// Trusted roots and, for servers that request it, this process's certificate; see
     /// [`crate::tls::client_config`].
@@ -202,14 +202,6 @@ pub struct ClientTls {
     /// The name that the server's certificate must have. `None` takes the host of the address,
     /// which does not work for addresses that were resolved from a name.
     pub server_name: Option<String>,
-}
-
-impl fmt::Debug for ClientTls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ClientTls")
-            .field("server_name", &self.server_name)
-            .finish_non_exhaustive()
-    }
 }
 
 /// Why no channel can be made. A peer that does not answer is not among the reasons: a channel

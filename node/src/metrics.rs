@@ -17,9 +17,6 @@
 mod calls;
 mod single;
 
-mod process;
-
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -30,6 +27,7 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use parking_lot::Mutex;
 use prometheus::core::Collector;
+use prometheus::process_collector::ProcessCollector;
 use prometheus::{Encoder as _, HistogramOpts, Opts, TextEncoder};
 use tracing::warn;
 
@@ -71,7 +69,8 @@ const PROBLEMS: &str = "selvage_problems";
 type Asked = Box<dyn Fn() -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync>;
 
 /// The metrics of one process. Clones refer to the same set.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Metrics")]
 pub struct Metrics {
     inner: Arc<Inner>,
 }
@@ -81,12 +80,6 @@ struct Inner {
     collectors: Mutex<Vec<Arc<dyn Collector>>>,
     asked: Mutex<Vec<Arc<Asked>>>,
     included: OnceLock<Metrics>,
-}
-
-impl std::fmt::Debug for Metrics {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Metrics")
-    }
 }
 
 impl Metrics {
@@ -102,7 +95,10 @@ impl Metrics {
                 included: OnceLock::new(),
             }),
         };
-        metrics.made(process::Process::new());
+        metrics.register(ProcessCollector::for_self());
+        // A collector cannot be shared with the registry, and the list needs only its descriptions.
+        let described = Arc::new(ProcessCollector::for_self());
+        metrics.inner.collectors.lock().push(described);
         let info = metrics.gauges(
             "selvage_build_info",
             "Role, name and version of this process; the value is always 1.",

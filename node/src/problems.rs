@@ -36,7 +36,8 @@ pub struct Settings {
 }
 
 /// The problems and events of this node. Clones are the same.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Problems")]
 pub struct Problems(Arc<Inner>);
 
 struct Inner {
@@ -259,12 +260,6 @@ impl Problems {
     fn notify(&self) {
         self.0.changed.send_replace(());
         self.0.learned.send_replace(());
-    }
-}
-
-impl std::fmt::Debug for Problems {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Problems")
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::error::Error;
 use std::fmt::Display;
-use std::future::Future;
 use std::io::Write as _;
 use std::process::ExitCode;
 

@@ -8,7 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
+
+use crate::task::Owned;
 
 const QUIET: Duration = Duration::from_secs(1);
 
@@ -16,23 +17,13 @@ const QUIET: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone)]
 pub struct Counter {
     shared: Arc<Shared>,
-    _reporting: Arc<Reporting>,
+    _reporting: Arc<Owned<()>>,
 }
 
 #[derive(Debug, Default)]
 struct Shared {
     waiting: AtomicU64,
     some: Notify,
-}
-
-/// Ends the task when the last clone is dropped.
-#[derive(Debug)]
-struct Reporting(JoinHandle<()>);
-
-impl Drop for Reporting {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
 }
 
 impl Counter {
@@ -60,7 +51,7 @@ impl Counter {
         });
         Self {
             shared,
-            _reporting: Arc::new(Reporting(task)),
+            _reporting: Arc::new(Owned::new(task)),
         }
     }
 

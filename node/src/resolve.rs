@@ -5,7 +5,6 @@
 //! addresses stay, and it is repeated soon.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -23,11 +22,14 @@ use crate::link::{Address, BadAddress};
 pub use crate::link::Addresses;
 
 /// One entry of the list of origins.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, derive_more::Display, derive_more::From)]
 pub enum Entry {
     /// A fixed address.
+    #[display("{_0}")]
+    #[from]
     Fixed(Address),
     /// Every address of a DNS name.
+    #[display("dns:{host}:{port}")]
     Name {
         /// The name.
         host: String,
@@ -52,21 +54,6 @@ impl FromStr for Entry {
                 port: port.parse().map_err(|_| bad())?,
             }),
             Address::Tcp(_) | Address::Unix(_) | Address::Duplex(_) => Err(bad()),
-        }
-    }
-}
-
-impl From<Address> for Entry {
-    fn from(address: Address) -> Self {
-        Self::Fixed(address)
-    }
-}
-
-impl fmt::Display for Entry {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Fixed(address) => address.fmt(f),
-            Self::Name { host, port } => write!(f, "dns:{host}:{port}"),
         }
     }
 }

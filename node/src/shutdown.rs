@@ -1,33 +1,10 @@
 //! Shutdown: the first signal starts a drain, the second ends the process immediately.
 //!
-//! Components that accept work have a [`Drain`], and each connection has a [`Guard`]. The process
-//! waits until all guards are dropped or the grace period is over.
-//!
-//! ```
-//! # #[tokio::main(flavor = "current_thread")] async fn main() {
-//! use node::shutdown::Drain;
-//! use std::time::Duration;
-//!
-//! let drain = Drain::new();
-//! let connection = drain.guard();
-//! let served = tokio::spawn({
-//!     let draining = drain.draining();
-//!     async move {
-//!         draining.await; // stop accepting, tell the peer to go elsewhere
-//!         drop(connection);
-//!     }
-//! });
-//! drain.start();
-//! assert_eq!(drain.idle_within(Duration::from_secs(30)).await, Ok(()));
-//! # served.await.unwrap();
-//! # }
-//! ```
+//! Components that accept work have a [`Drain`], and each connection has a [`Guard`].
 
-use std::future::Future;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
@@ -46,7 +23,7 @@ struct Inner {
     draining: watch::Sender<bool>,
     is_terminating: AtomicBool,
     is_hurried: AtomicBool,
-    guards: watch::Sender<usize>,
+    guards: AtomicUsize,
 }
 
 impl Drain {
@@ -56,7 +33,7 @@ impl Drain {
             draining: watch::Sender::new(false),
             is_terminating: AtomicBool::new(false),
             is_hurried: AtomicBool::new(false),
-            guards: watch::Sender::new(0),
+            guards: AtomicUsize::new(0),
         };
         Self {
             inner: Arc::new(inner),
@@ -110,7 +87,7 @@ impl Drain {
 
     /// Counts one piece of work, such as a connection, until the guard is dropped.
     pub fn guard(&self) -> Guard {
-        self.inner.guards.send_modify(|guards| *guards += 1);
+        self.inner.guards.fetch_add(1, Ordering::SeqCst);
         Guard {
             drain: self.clone(),
         }
@@ -118,31 +95,7 @@ impl Drain {
 
     /// How many guards are held.
     pub fn guards(&self) -> usize {
-        *self.inner.guards.borrow()
-    }
-
-    /// Resolves when no guard is held. Work that arrives later is not waited for.
-    pub fn idle(&self) -> impl Future<Output = ()> + Send + 'static {
-        let this = self.clone();
-        async move {
-            let _ = this
-                .inner
-                .guards
-                .subscribe()
-                .wait_for(|guards| *guards == 0)
-                .await;
-        }
-    }
-
-    /// Waits for [`Drain::idle`], at most for `grace`.
-    ///
-    /// # Errors
-    /// How many guards are still held when the grace is over.
-    pub async fn idle_within(&self, grace: Duration) -> Result<(), usize> {
-        match tokio::time::timeout(grace, self.idle()).await {
-            Ok(()) => Ok(()),
-            Err(_) => Err(self.guards()),
-        }
+        self.inner.guards.load(Ordering::SeqCst)
     }
 }
 
@@ -159,13 +112,6 @@ pub struct Guard {
     drain: Drain,
 }
 
-impl Guard {
-    /// The drain that this guard belongs to.
-    pub fn drain(&self) -> &Drain {
-        &self.drain
-    }
-}
-
 impl Clone for Guard {
     fn clone(&self) -> Self {
         self.drain.guard()
@@ -174,7 +120,7 @@ impl Clone for Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.drain.inner.guards.send_modify(|guards| *guards -= 1);
+        self.drain.inner.guards.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
@@ -231,19 +177,16 @@ mod tests {
         assert!(drain.is_draining());
     }
 
-    #[tokio::test(start_paused = true)]
-    async fn the_grace_period_ends_with_the_count_of_remaining_work() {
+    #[test]
+    fn guards_count_the_remaining_work() {
         let drain = Drain::new();
         let one = drain.guard();
         let two = one.clone();
         assert_eq!(drain.guards(), 2);
-        assert_eq!(drain.idle_within(Duration::from_secs(30)).await, Err(2));
         drop(one);
-        assert_eq!(drain.idle_within(Duration::from_secs(30)).await, Err(1));
-        let idle = tokio::spawn(drain.idle());
+        assert_eq!(drain.guards(), 1);
         drop(two);
-        idle.await.unwrap();
-        assert_eq!(drain.idle_within(Duration::ZERO).await, Ok(()));
+        assert_eq!(drain.guards(), 0);
     }
 
     #[tokio::test]

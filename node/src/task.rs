@@ -3,10 +3,10 @@
 //! tokio is generic over the future that it spawns, which costs about 30 kB of code per call site. These
 //! functions erase the type first, for one allocation per task.
 
-use std::future::Future;
 use std::pin::Pin;
 
 use tokio::task::JoinHandle;
+pub use tokio_util::task::AbortOnDropHandle as Owned;
 
 /// A future whose code is compiled once, in the crate that creates it. The body of an `async fn` is compiled
 /// again in each crate that awaits it, so large public functions return this type.

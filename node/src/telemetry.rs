@@ -52,8 +52,7 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::config::{Invalid, Validate};
 use crate::log_limit::{Limited, LogLimit};
 
-pub use context::{Extract, Extracting, Inject, Injecting};
-pub use context::{extract, extract_headers, inject, inject_headers};
+pub use context::{Extract, Extracting, extract_headers, inject};
 pub use phase::{Kind, Phase, SpanPlace, is_traced};
 
 /// Target of spans that only give log lines their context and are not traced: they last as long as

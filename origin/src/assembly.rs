@@ -356,12 +356,6 @@ impl Origin {
         self.admin_interface().api
     }
 
-    /// The leader of the cluster and the state of this member, while the origin runs.
-    #[must_use]
-    pub fn lead(&self) -> watch::Receiver<Leadership> {
-        self.lead.clone()
-    }
-
     /// Resolves when this origin is the only voter and cannot write its Raft log.
     pub fn until_read_only(&self) -> impl Future<Output = ()> + use<> {
         let mut fault = self.raft.disk_fault();
@@ -377,12 +371,6 @@ impl Origin {
     #[must_use]
     pub const fn metrics(&self) -> &Metrics {
         &self.metrics
-    }
-
-    /// Its name.
-    #[must_use]
-    pub const fn id(&self) -> &OriginId {
-        &self.id
     }
 
     /// Its streams, for observation while it runs.

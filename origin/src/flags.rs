@@ -1,4 +1,4 @@
-//! The command line of an origin, shared by `selvage-origin` and `selvage origin`.
+//! The command `selvage origin`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -44,10 +44,7 @@ impl Players {
     }
 
     fn spawn(crowd: &Crowd, more: &[&str]) -> Result<Self, Failure> {
-        let wrap = |source| Failure::Here {
-            what: "cannot start the players".to_owned(),
-            source,
-        };
+        let wrap = |source| Failure::here("cannot start the players", source);
         let mut child = Command::new(this_program()?)
             .args(["bench", "players", "--addr", &crowd.addr.to_string()])
             .args(["--players", &crowd.players.to_string()])
@@ -74,10 +71,7 @@ impl Players {
         self.input
             .write_all(format!("{line}\n").as_bytes())
             .await
-            .map_err(|source| Failure::Here {
-                what: "the players have ended".to_owned(),
-                source,
-            })
+            .map_err(|source| Failure::here("the players have ended", source))
     }
 
     /// What they have measured.
@@ -93,10 +87,7 @@ impl Players {
         word: &str,
         patience: Duration,
     ) -> Result<String, Failure> {
-        let missing = |source| Failure::Here {
-            what: format!("no '{word}' from the players"),
-            source,
-        };
+        let missing = |source| Failure::here(format!("no '{word}' from the players"), source);
         let line = timeout(patience, self.lines.next_line())
             .await
             .map_err(|_| missing(std::io::ErrorKind::TimedOut.into()))?

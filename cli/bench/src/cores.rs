@@ -12,7 +12,8 @@ pub(super) struct Pinning {
 }
 
 /// The cores of the server and of the load. A process gets the cores of the thread that starts it.
-#[derive(Debug)]
+#[derive(Debug, derive_more::Display)]
+#[display("cores of the server: {server:?}, of the load: {load:?}")]
 pub(super) struct Cores {
     server: Vec<usize>,
     load: Vec<usize>,
@@ -54,13 +55,6 @@ impl Cores {
     }
 }
 
-impl std::fmt::Display for Cores {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Self { server, load } = self;
-        write!(f, "cores of the server: {server:?}, of the load: {load:?}")
-    }
-}
-
 fn pin(cores: &[usize]) -> Result<(), Failure> {
     let mut set = CpuSet::new();
     cores.iter().for_each(|core| set.set(*core));
@@ -68,10 +62,7 @@ fn pin(cores: &[usize]) -> Result<(), Failure> {
 }
 
 fn failed(source: rustix::io::Errno) -> Failure {
-    Failure::Here {
-        what: "cannot choose the cores".to_owned(),
-        source: source.into(),
-    }
+    Failure::here("cannot choose the cores", source.into())
 }
 
 #[cfg(test)]

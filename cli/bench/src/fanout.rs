@@ -255,7 +255,7 @@ fn cpu(peer: &Peer) -> Result<Duration, Failure> {
     usage::cpu(peer.pid).ok_or_else(|| Failure::Ended("the server has ended".to_owned()))
 }
 
-fn resident(peer: &Peer) -> Result<u64, Failure> {
+pub(crate) fn resident(peer: &Peer) -> Result<u64, Failure> {
     usage::resident(peer.pid).ok_or_else(|| Failure::Ended("the server has ended".to_owned()))
 }
 

@@ -23,6 +23,7 @@ use super::peer::{Kind, Observation, Other, Peer, this_program};
 use super::report::middle;
 use super::wait::Wait;
 use super::{SETTLE, usage, wall_micros};
+use crate::fanout::resident;
 use cli_exit::{self as exit, Failure};
 
 /// Measure players over HTTP beside those over RTMP.
@@ -286,10 +287,6 @@ async fn spend(flags: &Flags, peer: &Peer) -> Result<f64, Failure> {
     Ok(spent.as_secs_f64() / f64::from(flags.players) / minutes)
 }
 
-fn resident(peer: &Peer) -> Result<u64, Failure> {
-    usage::resident(peer.pid).ok_or_else(|| Failure::Ended("the server has ended".to_owned()))
-}
-
 /// Starts the process of the publishers.
 fn publish(flags: &Flags, to: SocketAddr) -> Result<Child, Failure> {
     Command::new(this_program()?)
@@ -301,7 +298,7 @@ fn publish(flags: &Flags, to: SocketAddr) -> Result<Child, Failure> {
         .stdout(Stdio::null())
         .kill_on_drop(true)
         .spawn()
-        .map_err(|source| here("the publishers do not start", source))
+        .map_err(|source| Failure::here("the publishers do not start", source))
 }
 
 /// Starts a server of others with a configuration file, which names its ports for RTMP and HTTP and the folder for segments.
@@ -319,8 +316,8 @@ async fn configured(
         )?;
         Ok((rtmp, http, folder))
     };
-    let (rtmp, http, folder) =
-        prepare().map_err(|source| here("cannot prepare a folder for the server", source))?;
+    let (rtmp, http, folder) = prepare()
+        .map_err(|source| Failure::here("cannot prepare a folder for the server", source))?;
     let command = command(folder.path(), &folder.path().join("server.conf"));
     let name = command
         .as_std()
@@ -336,7 +333,7 @@ async fn configured(
     let listens = timeout(Duration::from_secs(15), listens).await;
     listens.map_err(|_| {
         let what = format!("{name} does not listen; is its rtmp support installed?");
-        here(&what, std::io::ErrorKind::TimedOut.into())
+        Failure::here(&what, std::io::ErrorKind::TimedOut.into())
     })?;
     Ok((peer, http, Some(folder)))
 }
@@ -377,13 +374,6 @@ vhost __defaultVhost__ {{
 }}
 "
     )
-}
-
-fn here(what: &str, source: std::io::Error) -> Failure {
-    Failure::Here {
-        what: what.to_owned(),
-        source,
-    }
 }
 
 /// The median of each column.

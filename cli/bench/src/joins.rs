@@ -61,10 +61,7 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
-    let here = |source| Failure::Here {
-        what: "cannot prepare the measurement".to_owned(),
-        source,
-    };
+    let here = |source| Failure::here("cannot prepare the measurement", source);
     let folder = TempDir::new().map_err(here)?;
     let listener = TcpListener::bind(("127.0.0.1", 0)).await.map_err(here)?;
     let back_end = listener.local_addr().map_err(here)?;

@@ -149,8 +149,7 @@ async fn get(http: SocketAddr, page: &mut Vec<u8>) -> std::io::Result<()> {
     page.clear();
     tcp.read_to_end(page).await?;
     let good = page.starts_with(b"HTTP/1.0 200") || page.starts_with(b"HTTP/1.1 200");
-    good.then_some(())
-        .ok_or_else(|| std::io::Error::other("no page"))
+    good.ok_or_else(|| std::io::Error::other("no page"))
 }
 
 /// A receiver of traces, over gRPC, that counts spans.
@@ -167,10 +166,7 @@ const PREFIX: usize = 5;
 
 impl Sink {
     async fn start() -> Result<Self, Failure> {
-        let here = |source| Failure::Here {
-            what: "cannot listen for traces".to_owned(),
-            source,
-        };
+        let here = |source| Failure::here("cannot listen for traces", source);
         let listener = Listener::tcp(([127, 0, 0, 1], 0).into())
             .await
             .map_err(here)?;

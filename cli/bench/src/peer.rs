@@ -209,7 +209,8 @@ impl Peer {
             Some((addr?, http))
         };
         let found = timeout(PATIENCE, wait).await.ok().flatten();
-        let (addr, http) = found.ok_or_else(|| here("the server does not listen", timed_out()))?;
+        let (addr, http) =
+            found.ok_or_else(|| Failure::here("the server does not listen", timed_out()))?;
         let peer = Self::of(child, addr, None)?;
         Ok(Self { http, ..peer })
     }
@@ -229,7 +230,7 @@ impl Peer {
         config: impl Fn(u16, &Path) -> String,
         args: impl Fn(&Path, &Path) -> Vec<PathBuf>,
     ) -> Result<Self, Failure> {
-        let wrap = |source| here("cannot prepare a folder for the server", source);
+        let wrap = |source| Failure::here("cannot prepare a folder for the server", source);
         let folder = TempDir::new().map_err(wrap)?;
         let port = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
             .and_then(|listener| Ok(listener.local_addr()?.port()))
@@ -256,14 +257,14 @@ impl Peer {
         );
         timeout(PATIENCE, listens)
             .await
-            .map_err(|_| here(&what, timed_out()))?;
+            .map_err(|_| Failure::here(&what, timed_out()))?;
         Self::of(child, addr, Some(folder))
     }
 
     fn of(child: Child, addr: SocketAddr, folder: Option<TempDir>) -> Result<Self, Failure> {
         let pid = child
             .id()
-            .ok_or_else(|| here("the server has ended", timed_out()))?;
+            .ok_or_else(|| Failure::here("the server has ended", timed_out()))?;
         Ok(Self {
             addr,
             http: None,
@@ -283,18 +284,11 @@ fn spawn(mut command: Command) -> Result<Child, Failure> {
     command
         .kill_on_drop(true)
         .spawn()
-        .map_err(|source| here(&format!("cannot start {name}"), source))
+        .map_err(|source| Failure::here(format!("cannot start {name}"), source))
 }
 
 pub(super) fn this_program() -> Result<PathBuf, Failure> {
-    std::env::current_exe().map_err(|source| here("cannot find this program", source))
-}
-
-fn here(what: &str, source: io::Error) -> Failure {
-    Failure::Here {
-        what: what.to_owned(),
-        source,
-    }
+    std::env::current_exe().map_err(|source| Failure::here("cannot find this program", source))
 }
 
 fn timed_out() -> io::Error {

@@ -115,10 +115,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     say(&format!("joined {}", tally.joined.get()));
 
     let mut lines = BufReader::new(tokio::io::stdin()).lines();
-    let wrap = |source| Failure::Here {
-        what: "the measuring process has ended".to_owned(),
-        source,
-    };
+    let wrap = |source| Failure::here("the measuring process has ended", source);
     while let Some(line) = lines.next_line().await.map_err(wrap)? {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         let number = |index: usize| {

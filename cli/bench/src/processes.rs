@@ -26,18 +26,12 @@ pub(super) fn spawn(mut command: Command) -> Result<Child, Failure> {
         .kill_on_drop(true)
         .env("SELVAGE_LOG__FILTER", "warn")
         .spawn()
-        .map_err(|source| Failure::Here {
-            what: "cannot start this program".to_owned(),
-            source,
-        })
+        .map_err(|source| Failure::here("cannot start this program", source))
 }
 
 /// A folder for a server's files. It is removed on drop.
 pub(super) fn folder() -> Result<TempDir, Failure> {
-    TempDir::new().map_err(|source| Failure::Here {
-        what: "cannot make a folder".to_owned(),
-        source,
-    })
+    TempDir::new().map_err(|source| Failure::here("cannot make a folder", source))
 }
 
 /// Starts `selvage serve` in an empty folder, open to everybody.
@@ -46,16 +40,47 @@ pub(super) fn serve(folder: &Path, records: bool) -> Result<Child, Failure> {
     let config = format!(
         "access.open = true\nlimits.connections_per_address = 20000\nrecord.streams = [{streams}]\n"
     );
-    std::fs::write(folder.join("selvage.toml"), config).map_err(|source| Failure::Here {
-        what: "cannot write a configuration".to_owned(),
-        source,
-    })?;
+    std::fs::write(folder.join("selvage.toml"), config)
+        .map_err(|source| Failure::here("cannot write a configuration", source))?;
     let mut serve = Command::new(this_program()?);
     serve.arg("serve").current_dir(folder);
     for flag in ["--rtmp", "--http", "--admin"] {
         serve.args([flag, "127.0.0.1:0"]);
     }
     spawn(serve)
+}
+
+/// Starts an origin with these variables. Returns it with its address for edges.
+pub(super) async fn origin(
+    data: &Path,
+    variables: &[(&str, &str)],
+) -> Result<(Child, SocketAddr), Failure> {
+    let mut command = Command::new(this_program()?);
+    command.args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command
+        .arg("--data")
+        .arg(data)
+        .envs(variables.iter().copied());
+    let mut origin = spawn(command)?;
+    let addr = listening(&mut origin, "grpc").await?;
+    Ok((origin, addr))
+}
+
+/// Starts an edge with these variables. Returns it with its address for a protocol.
+pub(super) async fn edge(
+    name: &str,
+    origin: SocketAddr,
+    protocol: &str,
+    variables: &[(&str, &str)],
+) -> Result<(Child, SocketAddr), Failure> {
+    let mut command = Command::new(this_program()?);
+    command.args(["edge", "--id", name, "--origins", &origin.to_string()]);
+    command.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
+    command.envs(variables.iter().copied());
+    let mut edge = spawn(command)?;
+    let addr = listening(&mut edge, protocol).await?;
+    Ok((edge, addr))
 }
 
 /// The address that a server announces for `what`.
@@ -73,8 +98,10 @@ pub(super) async fn listening(server: &mut Child, what: &str) -> Result<SocketAd
         }
     };
     let addr = timeout(PATIENCE, wait).await.ok().flatten();
-    addr.ok_or_else(|| Failure::Here {
-        what: format!("a server does not listen for {what}"),
-        source: std::io::ErrorKind::TimedOut.into(),
+    addr.ok_or_else(|| {
+        Failure::here(
+            format!("a server does not listen for {what}"),
+            std::io::ErrorKind::TimedOut.into(),
+        )
     })
 }

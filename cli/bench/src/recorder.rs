@@ -15,9 +15,9 @@ use super::cores::{Cores, Pinning};
 use super::fanout::print;
 use super::peer::{Other, Peer, this_program};
 use super::processes::{folder, listening, serve, spawn};
-use super::recordings::here;
 use super::report::middle;
 use super::{usage, wall_micros};
+use crate::processes;
 use cli_exit::{self as exit, Failure};
 
 /// Measure what recording costs.
@@ -157,22 +157,9 @@ async fn measure(flags: &Flags, cores: &Cores, row: &Row) -> Result<(f64, f64), 
 impl Servers {
     async fn ours(records: bool) -> Result<Self, Failure> {
         let folder = folder()?;
-        let mut origin = Command::new(this_program()?);
-        origin
-            .args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-            .arg("--data")
-            .arg(folder.path());
-        if records {
-            origin.env("SELVAGE_RECORD__STREAMS", r#"["live/*"]"#);
-        }
-        let mut origin = spawn(origin)?;
-        let origins = listening(&mut origin, "grpc").await?.to_string();
-        let mut edge = Command::new(this_program()?);
-        edge.args(["edge", "--id", "edge-0", "--origins", &origins])
-            .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-            .env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
-        let mut edge = spawn(edge)?;
-        let addr = listening(&mut edge, "rtmp").await?;
+        let recorded = records.then_some(("SELVAGE_RECORD__STREAMS", r#"["live/*"]"#));
+        let (origin, link) = processes::origin(folder.path(), recorded.as_slice()).await?;
+        let (edge, addr) = processes::edge("edge-0", link, "rtmp", &[]).await?;
         Ok(Self {
             addr,
             pids: [&origin, &edge].into_iter().filter_map(Child::id).collect(),
@@ -198,10 +185,10 @@ impl Servers {
         let folder = folder()?;
         let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
         let addr = free.and_then(|listener| listener.local_addr());
-        let addr = addr.map_err(|source| here("there is no free port", source))?;
+        let addr = addr.map_err(|source| Failure::here("there is no free port", source))?;
         let file = folder.path().join("server.conf");
         std::fs::write(&file, nginx_config(addr, folder.path(), records))
-            .map_err(|source| here("cannot write a configuration", source))?;
+            .map_err(|source| Failure::here("cannot write a configuration", source))?;
         let mut nginx = Command::new("nginx");
         nginx.arg("-p").arg(folder.path()).arg("-c").arg(&file);
         nginx.stdin(Stdio::null());
@@ -212,7 +199,7 @@ impl Servers {
             }
         };
         let listens = tokio::time::timeout(Duration::from_secs(15), listens).await;
-        listens.map_err(|late| here("nginx does not listen", late.into()))?;
+        listens.map_err(|late| Failure::here("nginx does not listen", late.into()))?;
         Ok(Self {
             addr,
             pids: vec![peer.pid],

@@ -12,7 +12,7 @@ use client::Target;
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
@@ -20,10 +20,9 @@ use self::film::Film;
 use self::player::Player;
 use super::audience::{Crowd, Players};
 use super::fanout::print;
-use super::peer::this_program;
-use super::processes::{listening, spawn};
 use super::publisher::{Log, publish};
 use super::{SETTLE, TAIL, WARM_UP, stream, usage, wall_micros};
+use crate::processes;
 use cli_exit::{self as exit, Failure};
 
 /// Measure players of a recording: how long they wait, and what they cost beside those of a live stream.
@@ -120,24 +119,13 @@ impl Servers {
             Some(folder) => TempDir::new_in(folder),
             None => TempDir::new(),
         };
-        let folder = folder.map_err(|source| here("cannot make a folder", source))?;
+        let folder = folder.map_err(|source| Failure::here("cannot make a folder", source))?;
         let recordings = folder.path().join("recordings");
         let film = Film::write(&recordings, &stream::name(0), seconds, flags.bitrate)
-            .map_err(|source| here("cannot write the recording", source))?;
-        let mut origin = Command::new(this_program()?);
-        origin
-            .args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-            .arg("--data")
-            .arg(folder.path().join("data"))
-            .env("SELVAGE_RECORD__FOLDER", &recordings);
-        let mut origin = spawn(origin)?;
-        let origins = listening(&mut origin, "grpc").await?.to_string();
-        let mut edge = Command::new(this_program()?);
-        edge.args(["edge", "--id", "edge-0", "--origins", &origins])
-            .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-            .env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
-        let mut edge = spawn(edge)?;
-        let addr = listening(&mut edge, "rtmp").await?;
+            .map_err(|source| Failure::here("cannot write the recording", source))?;
+        let variables = [("SELVAGE_RECORD__FOLDER", &*recordings.to_string_lossy())];
+        let (origin, link) = processes::origin(&folder.path().join("data"), &variables).await?;
+        let (edge, addr) = processes::edge("edge-0", link, "rtmp", &[]).await?;
         Ok(Self {
             addr,
             edge,
@@ -164,7 +152,7 @@ impl Servers {
 
     /// The CPU time of both processes.
     fn cpu(&self) -> Result<Duration, Failure> {
-        Ok(self.of(cpu)?.into_iter().sum())
+        Ok(self.of(usage::cpu_in_ticks)?.into_iter().sum())
     }
 
     /// The edge, and the origin.
@@ -177,20 +165,9 @@ impl Servers {
     }
 }
 
-/// The CPU time of a process, also of threads that have ended: those that read files end when players need none.
-fn cpu(pid: u32) -> Option<Duration> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
-    // The second field may contain blanks and brackets. utime and stime have the numbers 14 and 15.
-    let (_, fields) = stat.rsplit_once(')')?;
-    let ticks = fields.split_ascii_whitespace().skip(11).take(2);
-    let ticks: u64 = ticks.map(str::parse::<u64>).sum::<Result<_, _>>().ok()?;
-    // There are 100 per second on every Linux.
-    Some(Duration::from_millis(ticks * 10))
-}
-
 /// Measures how long players wait for the first media.
 async fn wait(flags: &Flags, seconds: u64, servers: &Servers) -> Result<(), Failure> {
-    let failed = |source| here("a player gets nothing", source);
+    let failed = |source| Failure::here("a player gets nothing", source);
     let name = stream::name(0);
     let mut first = None;
     let (mut plays, mut seeks) = (Vec::new(), Vec::new());
@@ -265,7 +242,7 @@ async fn load(addr: SocketAddr, path: &str) -> Result<(Duration, usize), Failure
     };
     let len = load
         .await
-        .map_err(|source| here(&format!("{path} cannot be loaded"), source))?;
+        .map_err(|source| Failure::here(format!("{path} cannot be loaded"), source))?;
     Ok((began.elapsed(), len))
 }
 
@@ -360,14 +337,6 @@ fn millis(time: Duration) -> f64 {
     time.as_secs_f64() * 1_000.0
 }
 
-/// This machine lacks something.
-pub(super) fn here(what: &str, source: std::io::Error) -> Failure {
-    Failure::Here {
-        what: what.to_owned(),
-        source,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -384,8 +353,12 @@ mod tests {
 
     #[test]
     fn threads_that_have_ended_count() {
-        let before = cpu(std::process::id()).unwrap();
-        let used = move || cpu(std::process::id()).unwrap().saturating_sub(before);
+        let before = usage::cpu_in_ticks(std::process::id()).unwrap();
+        let used = move || {
+            usage::cpu_in_ticks(std::process::id())
+                .unwrap()
+                .saturating_sub(before)
+        };
         let work = Duration::from_millis(100);
         std::thread::spawn(move || {
             let began = Instant::now();

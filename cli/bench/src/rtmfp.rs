@@ -8,16 +8,16 @@ mod socket;
 
 use std::cell::{Cell, RefCell};
 use std::fmt::Write as _;
-use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use crate::fanout::print;
 use node::task::spawn_local;
 use tokio::process::Command;
-use tokio::task::{JoinHandle, LocalSet};
+use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
 use self::client::{Client, Purpose, SharedState};
@@ -147,7 +147,7 @@ async fn start(flags: &Flags, kind: Kind<'_>) -> Result<Peer, Failure> {
         }
         Kind::TcServer(program) => {
             let free = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).and_then(|it| it.local_addr());
-            let addr = free.map_err(|source| here("no free port", source))?;
+            let addr = free.map_err(|source| Failure::here("no free port", source))?;
             let mut command = Command::new(program);
             // This also allows clients that neither authenticate nor number their packets.
             command.args(["-H", "-S", "-B", &addr.to_string()]);
@@ -208,16 +208,6 @@ fn take_median(rounds: &mut [Vec<Row>]) -> Option<Row> {
     (middle < same.len()).then(|| same.swap_remove(middle))
 }
 
-/// The tasks of clients. They are aborted on drop.
-#[derive(Default)]
-struct Tasks(Vec<JoinHandle<()>>);
-
-impl Drop for Tasks {
-    fn drop(&mut self) {
-        self.0.iter().for_each(JoinHandle::abort);
-    }
-}
-
 async fn measure(flags: &Flags, kind: Kind<'_>, secure: bool) -> Result<Row, Failure> {
     let servers = match kind {
         Kind::Edge => Servers::cluster(flags.shards).await?,
@@ -226,22 +216,22 @@ async fn measure(flags: &Flags, kind: Kind<'_>, secure: bool) -> Result<Row, Fai
     let distance = Duration::from_millis(flags.distance);
     let shared = SharedState::new(servers.play, secure, distance);
     let publishing = SharedState::new(servers.publish, secure, Duration::ZERO);
-    let mut tasks = Tasks::default();
+    let mut tasks = JoinSet::new();
     let failed = Rc::new(RefCell::new(None));
     let mut publisher = client(&publishing, Purpose::Publish).await?;
     let (bits, note) = (flags.bitrate, Rc::clone(&failed));
-    tasks.0.push(spawn_local(async move {
+    tasks.spawn_local(async move {
         let Err(error) = publish(&mut publisher, bits).await;
         note.replace(Some(format!("the publisher has failed: {error}")));
-    }));
+    });
     for _ in 0..flags.players {
         let mut player = client(&shared, Purpose::Play).await?;
         let note = Rc::clone(&failed);
-        tasks.0.push(spawn_local(async move {
+        tasks.spawn_local(async move {
             if let Err(error) = player.run(Instant::now() + LONG).await {
                 note.replace(Some(format!("a player has failed: {error}")));
             }
-        }));
+        });
     }
     let row = window(flags, servers.pid, &shared, 1.0, (kind.name(), secure)).await?;
     if let Some(why) = failed.take() {
@@ -253,16 +243,16 @@ async fn measure(flags: &Flags, kind: Kind<'_>, secure: bool) -> Result<Row, Fai
 }
 
 async fn measure_floor(flags: &Flags, secure: bool) -> Result<Row, Failure> {
-    let wrap = |source| here("no socket", source);
+    let wrap = |source| Failure::here("no socket", source);
     let unused = SocketAddr::from((Ipv4Addr::LOCALHOST, 0));
     let shared = SharedState::new(unused, secure, Duration::ZERO);
-    let mut tasks = Tasks::default();
+    let mut tasks = JoinSet::new();
     let mut to = Vec::new();
     for _ in 0..flags.players {
         let socket = Socket::new().map_err(wrap)?;
         to.push(socket.addr().map_err(wrap)?.to_string());
         let shared = Rc::clone(&shared);
-        tasks.0.push(spawn_local(async move {
+        tasks.spawn_local(async move {
             let count = |_, datagram: &mut [u8]| {
                 if shared.is_in_window() {
                     let bytes = &shared.bytes;
@@ -270,7 +260,7 @@ async fn measure_floor(flags: &Flags, secure: bool) -> Result<Row, Failure> {
                 }
             };
             while socket.receive(shared.room(), count).await.is_ok() {}
-        }));
+        });
     }
     let mut command = Command::new(this_program()?);
     command.args(["bench", "rtmfp-floor", "--to", &to.join(",")]);
@@ -328,7 +318,7 @@ async fn window(
 
 /// A client that has reached its purpose.
 async fn client(shared: &Rc<SharedState>, purpose: Purpose) -> Result<Client, Failure> {
-    let wrap = |source| here("a client cannot connect", source);
+    let wrap = |source| Failure::here("a client cannot connect", source);
     let mut client = Client::new(shared, purpose).map_err(wrap)?;
     client.ready(PATIENCE).await.map_err(wrap)?;
     Ok(client)
@@ -448,7 +438,7 @@ async fn idle(flags: &Flags, kind: Kind<'_>) -> Result<(), Failure> {
     let before = usage::resident(peer.pid).ok_or_else(gone)?;
     let left = Rc::new(Cell::new(flags.idle));
     let (there, lost) = (Rc::new(Cell::new(0_u32)), Rc::new(Cell::new(0_u32)));
-    let tasks = Rc::new(RefCell::new(Tasks::default()));
+    let tasks = Rc::new(RefCell::new(JoinSet::new()));
     let mut workers = Vec::new();
     for _ in 0..PARALLEL {
         let (shared, left, there) = (Rc::clone(&shared), Rc::clone(&left), Rc::clone(&there));
@@ -461,10 +451,10 @@ async fn idle(flags: &Flags, kind: Kind<'_>) -> Result<(), Failure> {
                 };
                 there.set(there.get() + 1);
                 let lost = Rc::clone(&lost);
-                tasks.borrow_mut().0.push(spawn_local(async move {
+                tasks.borrow_mut().spawn_local(async move {
                     let _ = client.run(Instant::now() + LONG).await;
                     lost.set(lost.get() + 1);
-                }));
+                });
             }
         }));
     }
@@ -496,17 +486,4 @@ async fn idle(flags: &Flags, kind: Kind<'_>) -> Result<(), Failure> {
 
 fn cpu(pid: u32) -> Result<Duration, Failure> {
     usage::cpu(pid).ok_or_else(|| Failure::Ended("the server has ended".to_owned()))
-}
-
-fn here(what: &str, source: std::io::Error) -> Failure {
-    Failure::Here {
-        what: what.to_owned(),
-        source,
-    }
-}
-
-fn print(text: &str) {
-    let mut out = std::io::stdout().lock();
-    // The reader of the pipe may have closed it.
-    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

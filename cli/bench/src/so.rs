@@ -6,10 +6,10 @@ mod floor;
 pub(super) mod ours;
 
 use std::fmt::Write as _;
-use std::io::Write;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use crate::fanout::print;
 use bytes::Bytes;
 use tokio::task::JoinSet;
 
@@ -128,7 +128,7 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 }
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
-    say(&format!(
+    print(&format!(
         "values of {} bytes, {} s each; three nodes and their disks on this machine\n\
          load of this machine before: {}\n",
         flags.value,
@@ -156,7 +156,7 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
             rows.push(row("etcd", writers, seconds, sample));
         }
     }
-    say(&table(&rows));
+    print(&table(&rows));
     Ok(())
 }
 
@@ -169,11 +169,11 @@ async fn fan_out(ours: &ours::Selvage, flags: &Flags) -> Result<(), Failure> {
     let floor = node::task::spawn_blocking(floor)
         .await
         .map_err(|error| Failure::Ended(error.to_string()))?
-        .map_err(|source| here("cannot measure the floor", source))?;
+        .map_err(|source| Failure::here("cannot measure the floor", source))?;
     let each = |cpu: Duration| cpu.as_secs_f64() * 1e6 / (subscribers * writes).max(1) as f64;
     let committed = Spread::of(&mut fanout.committed);
     let last = Spread::of(&mut fanout.last);
-    say(&format!(
+    print(&format!(
         "fan-out: 1 writer, {subscribers} subscribers on 2 edges, {writes} writes: {:.2} CPU us per \
          delivered change; write to own answer p50 {:.2} ms, p99 {:.2} ms; write to the last \
          subscriber p50 {:.2} ms, p99 {:.2} ms\n  \
@@ -198,7 +198,7 @@ fn row(server: &'static str, writers: usize, seconds: Duration, mut sample: Samp
         spread: Spread::of(&mut sample.times),
         cpu: sample.cpu.as_secs_f64() * 1e6 / count.max(1) as f64,
     };
-    say(&format!(
+    print(&format!(
         "  {server} {writers} writers: {:.0} writes/s\n",
         row.rate
     ));
@@ -250,16 +250,4 @@ fn text(len: usize, turn: u64) -> String {
 
 fn value(len: usize, turn: u64) -> Bytes {
     text(len, turn).into()
-}
-
-fn say(text: &str) {
-    // The reader of the pipe may have closed it.
-    let _ = std::io::stdout().write_all(text.as_bytes());
-}
-
-fn here(what: &str, source: std::io::Error) -> Failure {
-    Failure::Here {
-        what: what.to_owned(),
-        source,
-    }
 }

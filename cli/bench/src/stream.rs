@@ -171,6 +171,13 @@ pub(super) fn last_stamp(file: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(*rest.first_chunk()?))
 }
 
+pub(crate) fn none_if_full(done: std::io::Result<usize>) -> std::io::Result<usize> {
+    match done {
+        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => Ok(0),
+        other => other,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

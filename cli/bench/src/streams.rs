@@ -232,10 +232,7 @@ async fn measure(
 
 /// Starts the process of the publishers, and waits until all of them publish.
 async fn publish(flags: &Flags, servers: &Servers) -> Result<Child, Failure> {
-    let failed = |source| Failure::Here {
-        what: "the publishers do not publish".to_owned(),
-        source,
-    };
+    let failed = |source| Failure::here("the publishers do not publish", source);
     let mut child = Command::new(this_program()?)
         .args([
             "bench",

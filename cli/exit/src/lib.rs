@@ -84,6 +84,18 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// An error of this process, with what has failed.
+    pub fn here(what: impl Into<String>, source: io::Error) -> Self {
+        let what = what.into();
+        Self::Here { what, source }
+    }
+
+    /// A file that cannot be read or written.
+    pub fn file(path: impl std::fmt::Display, source: io::Error) -> Self {
+        let path = path.to_string();
+        Self::File { path, source }
+    }
+
     fn code(&self) -> u8 {
         match self {
             // The reader of the pipe has closed it and needs no more.
@@ -191,10 +203,7 @@ pub fn run(command: impl Future<Output = Result<(), Failure>>) -> ExitCode {
         .build();
     report(match runtime {
         Ok(runtime) => runtime.block_on(command),
-        Err(source) => Err(Failure::Here {
-            what: "cannot start the runtime".to_owned(),
-            source,
-        }),
+        Err(source) => Err(Failure::here("cannot start the runtime", source)),
     })
 }
 
@@ -213,10 +222,7 @@ pub fn run_traced(command: impl Future<Output = Result<(), Failure>>) -> ExitCod
 /// Completes at the first Ctrl-C or SIGTERM.
 pub async fn interrupted() -> Result<(), Failure> {
     use tokio::signal::unix::{SignalKind, signal};
-    let wrap = |source| Failure::Here {
-        what: "cannot listen for signals".to_owned(),
-        source,
-    };
+    let wrap = |source| Failure::here("cannot listen for signals", source);
     let mut interrupt = signal(SignalKind::interrupt()).map_err(wrap)?;
     let mut terminate = signal(SignalKind::terminate()).map_err(wrap)?;
     tokio::select! {
@@ -258,13 +264,7 @@ mod tests {
             status: Box::default(),
         };
         for (failure, code) in [
-            (
-                Failure::File {
-                    path: "x".into(),
-                    source: io(),
-                },
-                1,
-            ),
+            (Failure::file("x", io()), 1),
             (Failure::Output(io()), 1),
             (Failure::Output(io::ErrorKind::BrokenPipe.into()), 0),
             (Failure::Usage("x".into()), 2),

@@ -91,7 +91,7 @@ impl Location {
             }
         };
         let is_backup = |name: &str| {
-            let time = name.strip_prefix(PREFIX)?.strip_suffix(ENDING)?;
+            let time = name.strip_circumfix(PREFIX, ENDING)?;
             let (date, time) = time.split_once('T')?;
             humantime::parse_rfc3339(&format!("{date}T{}", time.replace('-', ":"))).ok()
         };

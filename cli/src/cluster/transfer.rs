@@ -45,8 +45,7 @@ fn name_of(node: u64, status: &ClusterStatus) -> Option<&str> {
     Some(&member.name)
 }
 
-/// The number of the origin with this name or number. 0, the default of earlier releases, selects the
-/// one with the most complete log.
+/// The number of the origin with this name or number.
 fn number_of(origin: &str, status: &ClusterStatus) -> Result<u64, Status> {
     let members = &status.members;
     let named = members.iter().find(|member| member.name == origin);
@@ -57,9 +56,6 @@ fn number_of(origin: &str, status: &ClusterStatus) -> Result<u64, Status> {
     };
     if let Some(member) = named.or_else(numbered) {
         return Ok(member.node);
-    }
-    if origin == "0" {
-        return Ok(0);
     }
     let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
     let names = names.join(", ");

@@ -1,7 +1,5 @@
 //! Responses of the admin API, both as types and as they were sent.
 
-use std::ops::Deref;
-
 use serde::de::DeserializeOwned;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
@@ -9,7 +7,9 @@ use serde_json::Value;
 use cli_exit::Failure;
 
 /// A response, or an item of its list. `--json` prints [`Self::json`], which also has the fields of a later release.
+#[derive(derive_more::Deref)]
 pub(crate) struct Answer<T> {
+    #[deref]
     pub(crate) typed: T,
     pub(crate) json: Value,
 }
@@ -59,14 +59,6 @@ impl<T> Answer<T> {
         if let Some(fields) = self.json.as_object_mut() {
             fields.insert(field.to_owned(), value.into());
         }
-    }
-}
-
-impl<T> Deref for Answer<T> {
-    type Target = T;
-
-    fn deref(&self) -> &T {
-        &self.typed
     }
 }
 

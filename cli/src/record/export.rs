@@ -123,10 +123,7 @@ impl Exported {
 }
 
 fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure + Copy {
-    move |source| Failure::File {
-        path: path.display().to_string(),
-        source,
-    }
+    move |source| Failure::file(path.display(), source)
 }
 
 /// A temporary file that can get the name `path`.

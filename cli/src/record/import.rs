@@ -26,9 +26,8 @@ pub(super) async fn import(path: &Path, stream: &str, admin: &Admin) -> Result<(
     if path != Path::new("-") {
         return send(&mut Tags::open(path)?, stream, admin).await;
     }
-    let file = spool().map_err(|source| Failure::Here {
-        what: "cannot keep standard input in a temporary file".to_owned(),
-        source,
+    let file = spool().map_err(|source| {
+        Failure::here("cannot keep standard input in a temporary file", source)
     })?;
     let name = file.path().display().to_string();
     let mut tags = Tags::open(file.path()).map_err(|mut failure| {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use client::{
     Change, MultiConnection, MultiEvent, MultiEvents, ServerState, SyncCode, SyncEvent, Target,
 };
+use node::clock::sleep_until;
 use serde_json::{Value as Json, json};
 use tokio::task::JoinSet;
 
@@ -186,10 +187,8 @@ impl Object {
         tasks: &mut JoinSet<T>,
     ) -> Result<Option<T>, Failure> {
         let done = self.meanwhile(tasks.join_next()).await?;
-        done.transpose().map_err(|error| Failure::Here {
-            what: "a task failed".to_owned(),
-            source: io::Error::other(error),
-        })
+        done.transpose()
+            .map_err(|error| Failure::here("a task failed", io::Error::other(error)))
     }
 
     /// Handles events until `work` is done.
@@ -284,12 +283,5 @@ impl Object {
 
     pub(super) async fn close(self) -> Result<(), Failure> {
         Ok(self.mc.nc_close().await?)
-    }
-}
-
-pub(super) async fn sleep_until(at: Option<tokio::time::Instant>) {
-    match at {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
     }
 }

@@ -15,7 +15,6 @@ use rtmfp::startup::Cookies;
 use tokio::io::ReadBuf;
 use tokio::net::UdpSocket;
 use tokio::time::Sleep;
-use tokio_rustls::rustls::crypto::SecureRandom;
 
 use crate::limits::FLOW_QUEUE;
 
@@ -85,11 +84,11 @@ const GROUPS: &[Group] = &[Group::Modp2048, Group::Modp1024];
 const OLD_GROUPS: &[Group] = &[Group::Modp1024];
 
 /// Random bytes from the operating system.
-struct OsRandom(&'static dyn SecureRandom);
+struct OsRandom;
 
 impl Entropy for OsRandom {
     fn fill(&mut self, out: &mut [u8]) {
-        if self.0.fill(out).is_err() {
+        if aws_lc_rs::rand::fill(out).is_err() {
             // Without randomness the keys could be guessed.
             std::process::abort();
         }
@@ -99,9 +98,8 @@ impl Entropy for OsRandom {
 /// Random bytes from the operating system, for keys, salts and names.
 #[must_use]
 pub fn random_bytes<const N: usize>() -> [u8; N] {
-    let random = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().secure_random;
     let mut bytes = [0; N];
-    OsRandom(random).fill(&mut bytes);
+    OsRandom.fill(&mut bytes);
     bytes
 }
 
@@ -124,8 +122,7 @@ impl UdpEndpoint {
         };
         socket.set_nonblocking(true)?;
         let io = UdpSocket::from_std(socket)?;
-        let random = tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().secure_random;
-        let mut random = OsRandom(random);
+        let mut random = OsRandom;
         let groups = match own.keys {
             PeerKeys::Strong => GROUPS,
             PeerKeys::Old => OLD_GROUPS,

@@ -13,6 +13,7 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
+use crate::timer::sleep_until;
 use rtmp::{Message, StreamId};
 use session::client::{Closed, Event, PlayRequest};
 
@@ -22,6 +23,8 @@ use crate::limits::{FRESH_BYTES_MAX, FRESH_MAX, SEAM_PATIENCE, SEEN_BYTES_MAX, S
 use crate::{Arrival, Connection, Error, PlayStart};
 
 /// The switch of a play to another server.
+#[derive(derive_more::Debug)]
+#[debug("Switch")]
 pub(crate) struct Switch {
     reconnect: Reconnect,
     tc_url: Option<String>,
@@ -60,16 +63,6 @@ pub(crate) struct Switched {
     pub(crate) splice: Splice,
     /// For the next switch.
     pub(crate) attempts: Attempts,
-}
-
-impl std::fmt::Debug for Switch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Switch")
-            .field("open", &matches!(self.next, Next::Open(_)))
-            .field("seen", &self.seen.len())
-            .field("fresh", &self.fresh.arrivals.len())
-            .finish_non_exhaustive()
-    }
 }
 
 impl Switch {
@@ -283,13 +276,6 @@ async fn wait_for_next(next: &mut Next, readable: bool) -> Woken {
         Next::Opening(opening) => Woken::Opened(Box::new(opening.await)),
         Next::Open(open) if readable => Woken::New(open.connection.next_event().await),
         Next::Open(_) => std::future::pending().await,
-    }
-}
-
-async fn sleep_until(until: Option<tokio::time::Instant>) {
-    match until {
-        Some(at) => tokio::time::sleep_until(at).await,
-        None => std::future::pending().await,
     }
 }
 

@@ -20,18 +20,12 @@ use crate::limits::{KEPT_CONFIG_BYTES_MAX, KEPT_CONFIGS_MAX, SEAM_SILENCE_MS};
 use crate::{Connection, Error};
 
 /// The second connection of a publish.
+#[derive(derive_more::Debug)]
+#[debug("Standby")]
 pub(crate) struct Standby {
     reconnect: Reconnect,
     tc_url: Option<String>,
     next: Next,
-}
-
-impl std::fmt::Debug for Standby {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Standby")
-            .field("open", &self.is_open())
-            .finish_non_exhaustive()
-    }
 }
 
 impl Standby {
@@ -135,16 +129,7 @@ struct Config {
 impl Configs {
     /// Records a published message and returns its class; `None` for a message that is not media.
     pub(crate) fn note(&mut self, carrier: MessageKind, payload: &Bytes) -> Option<Class> {
-        let kind = match carrier {
-            MessageKind::Audio => Kind::Audio,
-            MessageKind::Video => Kind::Video,
-            MessageKind::DataAmf0 | MessageKind::DataAmf3 => Kind::Data,
-            MessageKind::UserControl
-            | MessageKind::SharedObjectAmf3
-            | MessageKind::CommandAmf3
-            | MessageKind::SharedObjectAmf0
-            | MessageKind::CommandAmf0 => return None,
-        };
+        let kind = carrier.frame()?;
         // Invalid media are left for the server to refuse.
         let frame = flv::frame(kind, MediaTime(0), payload.clone()).ok()??;
         let (class, slot) = (frame.class, frame.slot);

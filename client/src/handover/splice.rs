@@ -13,7 +13,6 @@
 use std::collections::VecDeque;
 use std::time::Instant;
 
-use bytes::Bytes;
 use model::Class;
 use rtmfp::tc::flows::Lane;
 use rtmp::{Message, MessageKind};
@@ -350,18 +349,12 @@ fn is_copy(seen: &Message, fresh: &Message, shift: u32) -> bool {
 }
 
 pub(crate) fn is_config(message: &Message) -> bool {
-    let class = |payload: &Bytes| match message.kind {
-        MessageKind::Audio => flv::classify_audio(payload).class,
-        MessageKind::Video => flv::classify_video(payload).class,
-        MessageKind::UserControl
-        | MessageKind::DataAmf3
-        | MessageKind::SharedObjectAmf3
-        | MessageKind::CommandAmf3
-        | MessageKind::DataAmf0
-        | MessageKind::SharedObjectAmf0
-        | MessageKind::CommandAmf0 => Class::Data,
+    let verdict = match message.kind.frame() {
+        Some(model::Kind::Audio) => flv::classify_audio(&message.payload),
+        Some(model::Kind::Video) => flv::classify_video(&message.payload),
+        Some(model::Kind::Data) | None => return false,
     };
-    class(&message.payload) == Class::Config
+    verdict.class == Class::Config
 }
 
 /// Compares wire times, which wrap.

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use super::driver::Primary;
 use super::limits::{REOPEN_PAUSE, SILENCE_MAX};
 use crate::net::{NetConnection, NetStream, NetStreamEvents, StreamEvent};
+use crate::timer::sleep_until;
 use crate::{Error, Message, PlayRequest, PublishMode};
 
 pub(super) struct Carrier {
@@ -200,13 +201,6 @@ async fn opened(opening: Option<&mut (usize, Opening)>) -> (usize, Result<Messag
 async fn event(of: Option<&mut MessageStream>) -> (usize, Result<StreamEvent, Error>) {
     match of {
         Some(it) => (it.server, it.events.next().await),
-        None => pending().await,
-    }
-}
-
-pub(super) async fn sleep_until(deadline: Option<Instant>) {
-    match deadline {
-        Some(at) => tokio::time::sleep_until(at).await,
         None => pending().await,
     }
 }

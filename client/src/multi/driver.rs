@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use crate::timer::sleep_until;
 use amf::Value;
 use model::{ObjectName, SessionId, SlotName, SlotValue, Version};
 use session::client::calls::Calls;
@@ -604,13 +605,6 @@ impl Server {
         if let Some(task) = self.task.take() {
             task.abort();
         }
-    }
-}
-
-async fn sleep_until(deadline: Option<Instant>) {
-    match deadline {
-        Some(at) => tokio::time::sleep_until(at.into()).await,
-        None => std::future::pending().await,
     }
 }
 

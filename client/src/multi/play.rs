@@ -6,10 +6,11 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::MultiConnection;
-use super::carrier::{Carrier, Command, Side, Step, sleep_until};
+use super::carrier::{Carrier, Command, Side, Step};
 use super::limits::SETTLE_PATIENCE;
 use crate::handover::progress::PlayProgress;
 use crate::limits::{EVENTS_MAX, FRESH_MAX};
+use crate::timer::sleep_until;
 use crate::{Arrival, Blame, Ended, Error, Item, PlayRequest, PlayStart, Progress, StreamEvent};
 
 /// How long two servers send a live stream if no message arrives from both.

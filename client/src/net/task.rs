@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
+use crate::timer::sleep_until;
 use amf::Value;
 use group::host::MembershipId;
 use model::ObjectName;
@@ -130,7 +131,7 @@ impl Task {
                     None => self.begin_close(),
                 },
                 () = sleep_until(self.closes_by) => break,
-                () = sleep_until(self.operating.machine.deadline().map(Into::into)) => {}
+                () = sleep_until(self.operating.machine.deadline()) => {}
                 Some((what, of)) = drops.recv() => {
                     if matches!(what, Dropped::Everything) {
                         let _ = self.over.set(EndReason::Session(session::client::Closed::Here));
@@ -464,13 +465,6 @@ impl Task {
 async fn wait(held: &mut Option<Held>) {
     match held {
         Some(held) => held.await,
-        None => std::future::pending().await,
-    }
-}
-
-async fn sleep_until(deadline: Option<tokio::time::Instant>) {
-    match deadline {
-        Some(at) => tokio::time::sleep_until(at).await,
         None => std::future::pending().await,
     }
 }

@@ -13,7 +13,7 @@ use rtmfp::endpoint::{Endpoint, OpeningId, SessionId};
 use rtmfp::session;
 use rtmp::{Message, MessageKind, StreamId};
 
-use super::outgoing::{classify, kind_of};
+use super::outgoing::classify;
 use super::sequel::Sequel;
 use super::{PeerEvent, PeerId, Peers, command};
 use crate::limits::CONFIGS_MAX;
@@ -245,7 +245,10 @@ impl Groups {
                 .take(32)
                 .any(|word| word == b"onMetaData");
         if (class == Class::Config || is_metadata) && configs.len() < CONFIGS_MAX {
-            configs.insert((kind_of(message.kind), slot), message.clone());
+            configs.insert(
+                (message.kind.frame().unwrap_or(model::Kind::Data), slot),
+                message.clone(),
+            );
         }
         sent.push(media(message, message.time));
         let name = name.clone();

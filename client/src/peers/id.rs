@@ -1,29 +1,20 @@
 //! Peer IDs.
 
-use std::fmt;
 use std::str::FromStr;
 
 /// A peer's ID: the SHA-256 of its certificate (`NetConnection.nearID`, `farID`), written as 64
 /// hexadecimal digits.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug,
+)]
+#[display("{}", hex::encode(_0))]
+#[debug("{self}")]
 pub struct PeerId(pub [u8; 32]);
 
 /// The text is not a [`PeerId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("a peer's ID has 64 hexadecimal digits")]
 pub struct NotAPeerId;
-
-impl fmt::Display for PeerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
-    }
-}
-
-impl fmt::Debug for PeerId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 impl FromStr for PeerId {
     type Err = NotAPeerId;

@@ -164,7 +164,7 @@ impl Peers {
         };
         let (class, slot) = classify(message);
         if class == Class::Config && listening.configs.len() < CONFIGS_MAX {
-            let kind = kind_of(message.kind);
+            let kind = message.kind.frame().unwrap_or(Kind::Data);
             listening.configs.insert((kind, slot), message.clone());
         }
         let outgoing = Outgoing { message, class };
@@ -302,23 +302,9 @@ fn played(message: &Message) -> Option<String> {
     is_play.then(|| name.to_owned())
 }
 
-pub(super) fn kind_of(kind: MessageKind) -> Kind {
-    match kind {
-        MessageKind::Audio => Kind::Audio,
-        MessageKind::Video => Kind::Video,
-        MessageKind::UserControl
-        | MessageKind::CommandAmf0
-        | MessageKind::CommandAmf3
-        | MessageKind::DataAmf0
-        | MessageKind::DataAmf3
-        | MessageKind::SharedObjectAmf0
-        | MessageKind::SharedObjectAmf3 => Kind::Data,
-    }
-}
-
 /// Classifies a message for late subscribers. Data messages are never kept.
 pub(super) fn classify(message: &Message) -> (Class, Slot) {
-    let kind = kind_of(message.kind);
+    let kind = message.kind.frame().unwrap_or(Kind::Data);
     if kind == Kind::Data {
         return (Class::Data, Slot::default());
     }

@@ -1,7 +1,6 @@
 //! Clients that follow a server's reconnect request.
 
 use std::cell::Cell;
-use std::future::Future;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;

@@ -112,7 +112,11 @@ impl Introducer {
                 room,
             } => {
                 let Some(held) = held else { return };
-                let addresses = self.endpoint.addresses_of(held);
+                let at = self.endpoint.session(held).unwrap().far();
+                let addresses = [Address {
+                    at,
+                    origin: Origin::Observed,
+                }];
                 self.endpoint.redirect(from, &tag, &addresses, room, now);
                 let wanted = Discriminator::canonical(&target);
                 let from = Address {

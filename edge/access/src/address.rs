@@ -1,6 +1,5 @@
 //! The URL of a webhook or of a key set, with the client that sends requests to it.
 
-use std::fmt;
 use std::path::Path;
 
 use access::ask::{Body, form_as_query};
@@ -16,6 +15,8 @@ use super::AccessError;
 use edge_config::http_url;
 
 /// A URL. It may contain secrets, so only its host is printed.
+#[derive(derive_more::Debug)]
+#[debug("{}", self.host)]
 pub(super) struct Address {
     url: Url,
     host: String,
@@ -27,12 +28,6 @@ pub(super) type Response = (u16, Option<HeaderValue>, Bytes);
 
 /// Bytes of a response.
 const ANSWER_MAX: usize = 64 * 1024;
-
-impl fmt::Debug for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.host)
-    }
-}
 
 impl Address {
     /// `url` is the value of the setting `key`. For `https`, the server's certificate must be signed by an authority in

@@ -19,7 +19,7 @@ use edge_cluster::apps::{Verdict, Visitor};
 use edge_config::prices;
 use edge_observe::sessions::About;
 use edge_observe::trace::{Fault, RequestTrace, Source};
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// How far a request has come. Most are decided at once, without a task.
 pub enum Progress<A> {

@@ -1,6 +1,5 @@
 //! Grants, with everything that they hold, and their ends.
 
-use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -25,10 +24,12 @@ use edge_cluster::apps::{Announced, Visitor};
 use edge_cluster::library::Audience;
 use edge_observe::sessions::About;
 use edge_observe::trace::{Fault, RequestTrace, Source};
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// A [grant of the gate](gate::Grant). Whatever it has opened keeps a clone. When the last one is dropped, its slot is
 /// free, and the webhook and the script learn of the end.
+#[derive(derive_more::Debug)]
+#[debug("Grant({:?})", _0.stream)]
 pub struct Grant<A>(
     Arc<Inner<A>>,
     /** The rendition that it opens instead of its stream. */ Option<Arc<StreamKey>>,
@@ -203,7 +204,7 @@ impl<A> Grant<A> {
                     return refusal;
                 }
                 tokio::select! {
-                    () = sleep_until(self.0.review_at(gate).map(Into::into)) => {}
+                    () = sleep_until(self.0.review_at(gate)) => {}
                     _ = changes.changed() => {}
                 }
             }
@@ -493,12 +494,6 @@ impl Grant<Delete> {
 impl<A> Clone for Grant<A> {
     fn clone(&self) -> Self {
         Self(self.0.clone(), self.1.clone())
-    }
-}
-
-impl<A> fmt::Debug for Grant<A> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Grant").field(&self.0.stream).finish()
     }
 }
 

@@ -14,7 +14,8 @@ use super::token_keys::{self, TokenKey};
 use edge_config::May;
 
 /// Verifies tokens.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Tokens")]
 pub(crate) struct Tokens {
     keys: Keys,
     audience: Option<String>,
@@ -232,12 +233,6 @@ fn claims(token: &str, algorithm: Algorithm, key: &TokenKey) -> Option<Value> {
 
 /// How far the clocks of signer and edge may be apart.
 const LEEWAY: Duration = Duration::from_secs(60);
-
-impl std::fmt::Debug for Tokens {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Tokens")
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -16,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use fabric::v1::{IngestRequest, to_app};
 use model::AppInstance;
+use node::clock::now;
 use node::resolve::Addresses;
 use tokio::io::DuplexStream;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
@@ -30,7 +31,7 @@ pub use self::visitors::{Announced, Verdict, Visitor};
 use crate::link::LinkSetup;
 use edge_config::limits::INBOX_BATCH;
 use edge_runtime::mailbox::Shards;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// Opens the connection of a script to this edge; `None` if there is no room for it.
 pub type Connector = Arc<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
@@ -275,8 +276,4 @@ impl Task {
         }
         self.links.flush();
     }
-}
-
-fn now() -> std::time::Instant {
-    Instant::now().into_std()
 }

@@ -11,7 +11,6 @@ mod listings;
 mod pause;
 mod rows;
 
-use std::fmt;
 use std::hash::Hash;
 use std::sync::{Arc, OnceLock};
 
@@ -84,7 +83,8 @@ impl From<Missing> for Fault {
 }
 
 /// Finds and loads recordings. Clones are the same.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Library")]
 pub struct Library(Arc<Shelves>);
 
 struct Shelves {
@@ -97,12 +97,6 @@ struct Shelves {
     segments: Arc<Segments>,
     files: Files,
     unfolding: Unfolding,
-}
-
-impl fmt::Debug for Library {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Library").finish_non_exhaustive()
-    }
 }
 
 /// The library's runtime, which any task may drop.

@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use fabric::v1::{self, cluster_client::ClusterClient};
 use futures_util::stream::{self, BoxStream};
 use model::OriginId;
+use node::clock::now;
 use node::failure::{Failure, chain};
 use node::link::{Address, ClientTls, Settings};
 use node::origins::{Client, Origin};
@@ -25,7 +26,7 @@ use tokio::task::JoinSet;
 use tracing::{debug, info};
 
 pub use self::logs::Following;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// How long a probe may take.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(4);
@@ -207,7 +208,7 @@ impl Origins {
             tokio::select! {
                 Ok(()) = configured.changed() => self.configure(&mut configured),
                 () = self.0.changed.notified() => {}
-                () = sleep_until(deadline.map(Into::into)) => {}
+                () = sleep_until(deadline) => {}
                 Some(_) = probes.join_next() => {}
                 () = self.0.addresses.closed() => return,
             }
@@ -291,8 +292,4 @@ impl Dialler {
         };
         tokio::time::timeout(PROBE_TIMEOUT, ask).await?
     }
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into()
 }

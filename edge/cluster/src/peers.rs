@@ -22,6 +22,7 @@ use std::sync::atomic::AtomicU64;
 
 use fabric::v1::{ToDirectory, to_directory};
 use group::GroupId;
+use node::clock::now;
 use node::link::PerAddress;
 use node::metrics::{Metrics, SECONDS, catch_up, level};
 use node::resolve::Addresses;
@@ -43,7 +44,7 @@ use crate::link::LinkSetup;
 use edge_config::limits::{DIRECTORY_BATCH, DIRECTORY_INTERVAL, INBOX_BATCH};
 use edge_config::{Introductions, Rtmfp};
 use edge_runtime::mailbox::Shards;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// Tells whether access rules decide which clients are introduced.
 pub type IsRestricted = Box<dyn Fn() -> bool + Send + Sync>;
@@ -503,8 +504,4 @@ impl Peers {
         let directory = self.directories.get(&link);
         directory.is_some_and(|it| it.out.try_send(ToDirectory { body: Some(body) }).is_ok())
     }
-}
-
-fn now() -> std::time::Instant {
-    Instant::now().into()
 }

@@ -26,6 +26,7 @@ use ledger::replica::{
 use ledger::wire::ToEdge;
 use model::object::{ObjectStatus, ObjectUpdate};
 use model::{ObjectKey, ObjectKind, ObjectName, Policy, SessionId, StreamKey};
+use node::clock::now;
 use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace, is_traced};
 use relay::PublicationId;
@@ -40,7 +41,7 @@ use crate::link::LinkSetup;
 use edge_config::limits::INBOX_BATCH;
 use edge_observe::trace::DeliverySpan;
 use edge_runtime::mailbox::Shards;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// A request to the replica.
 pub enum Request {
@@ -466,8 +467,4 @@ fn delivery_span(message: &ToEdge) -> Option<Arc<DeliverySpan>> {
     phase.show("selvage.object.key", object);
     phase.count("selvage.raft.index", applied.index.0);
     DeliverySpan::new(phase, "selvage.subscribers")
-}
-
-fn now() -> std::time::Instant {
-    Instant::now().into()
 }

@@ -19,6 +19,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use model::{OriginId, StreamKey};
 use node::budget::{Account, Short};
+use node::clock::now;
 use node::link::PerAddress;
 use node::resolve::Addresses;
 use node::telemetry::{Kind, Phase, SpanPlace};
@@ -39,7 +40,7 @@ use crate::link::{self, LinkEvent, LinkHandle, LinkSetup, PublishEvent, Publishe
 use crate::replica::{self, StreamEvent};
 use edge_observe::trace::Fault;
 use edge_observe::trace::Spans;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// The origins that streams can be placed at.
 pub type Reachable = BTreeSet<OriginId>;
@@ -367,7 +368,7 @@ impl Task {
         self.placement
             .handle_absent(setup.origins.absent_at_start());
         self.placement
-            .handle_addresses(self.connections.len(), now());
+            .handle_addresses(self.connections.count(), now());
     }
 
     fn handle(&mut self, message: Message) {
@@ -552,8 +553,4 @@ impl Task {
         };
         self.replica.send(replica::Request::Streams(message, trace));
     }
-}
-
-fn now() -> std::time::Instant {
-    Instant::now().into()
 }

@@ -1,17 +1,18 @@
 //! When media leaves for viewers, or for an origin.
 
-use std::fmt;
 use std::time::Duration;
 
 use node::config::{format_duration, parse_duration, parsed};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 /// What frames of a stream wait for, so that several leave in one system call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Coalesce {
     /// The next picture, for up to [`SOUND_WAIT`](relay::limits::SOUND_WAIT). Pictures leave at once.
+    #[display("{PICTURE}")]
     Picture,
     /// This time. 0 sends everything at once.
+    #[display("{}", format_duration(*_0))]
     Time(Duration),
 }
 
@@ -28,15 +29,6 @@ impl Coalesce {
 const PICTURE: &str = "picture";
 
 const EXPECTED: &str = "\"picture\", or a duration with a unit, such as 20ms";
-
-impl fmt::Display for Coalesce {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Picture => f.write_str(PICTURE),
-            Self::Time(time) => f.write_str(&format_duration(*time)),
-        }
-    }
-}
 
 impl Serialize for Coalesce {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {

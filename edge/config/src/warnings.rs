@@ -3,7 +3,7 @@
 use super::{Acme, Config};
 
 impl Config {
-    /// A sentence for each value that `--check` refuses, and that a start only warns of, because earlier releases took it.
+    /// A sentence for each value that `--check` refuses, and that a start only warns of: the value allows nothing.
     #[must_use]
     pub fn unusable(&self) -> Vec<String> {
         self.jobs.unusable_hosts()

@@ -63,9 +63,7 @@ impl Recordings {
     /// Fails unless the grant still opens all frames of an entry.
     async fn check(&self, grant: &Grant<Play>, entry: &Entry) -> Result<(), Missing> {
         let part = self.part(grant, &entry.segment).await?;
-        (part.of_entry(*entry) == Some(*entry))
-            .then_some(())
-            .ok_or(Missing::Gone)
+        (part.of_entry(*entry) == Some(*entry)).ok_or(Missing::Gone)
     }
 
     /// The moment before media is loaded, for [`Self::until_withdrawn`].

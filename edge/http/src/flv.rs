@@ -6,10 +6,9 @@
 use amf::Value;
 use bytes::{Bytes, BytesMut};
 use flv::file::Writer;
-use flv::slot_of;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
-use model::{Class, Frame, Kind, MediaTime, Slot};
+use model::{Class, Frame, Kind, MediaTime};
 
 use super::routes::Format;
 use crate::connection::{Chunks, chunk};
@@ -31,8 +30,6 @@ const LAG_MS: u64 = 5_000;
 
 /// Bytes of configurations that wait for the first frame: as many as are in force when a reader joins.
 const OPENING_MAX: usize = media::Limits::DEFAULT.config_bytes;
-
-const METADATA: Slot = slot_of(b"onMetaData");
 
 /// Payloads from this size on are sent from where they are; smaller ones are copied, which costs less than a write of
 /// more pieces.
@@ -279,7 +276,7 @@ impl Opening {
 }
 
 fn is_metadata(frame: &Frame) -> bool {
-    frame.kind == Kind::Data && frame.slot == METADATA
+    frame.kind == Kind::Data && frame.slot == flv::METADATA_SLOT
 }
 
 #[cfg(test)]

@@ -58,16 +58,11 @@ const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 const RESERVED: [&str; 6] = ["selvage", "recordings", "open", "send", "idle", "close"];
 
 /// What a port for clients answers. Clones are the same.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("{:?}", self.router)]
 pub struct Routes {
     pub router: Router,
     streams: Arc<Streams>,
-}
-
-impl std::fmt::Debug for Routes {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.router.fmt(f)
-    }
 }
 
 impl Routes {

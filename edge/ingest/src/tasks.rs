@@ -20,7 +20,7 @@ use edge_cluster::link::PublishEvent;
 use edge_observe::trace;
 use edge_runtime::ids::Numbers;
 use edge_runtime::mailbox::Mailbox;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// Opens ingests. Clones are the same.
 #[derive(Clone)]
@@ -268,7 +268,7 @@ async fn run(
                 }
                 ingest.send(Instant::now());
             }
-            () = sleep_until(ingest.deadline().map(Into::into)) => {
+            () = sleep_until(ingest.deadline()) => {
                 ingest.handle_timeout(Input::Paused, Instant::now());
             }
         }

@@ -51,8 +51,11 @@ struct Exchanger<'a> {
 }
 
 /// Why an attempt has ended.
+#[derive(derive_more::From)]
 enum Interruption {
+    #[from]
     Group(client::Error),
+    #[from]
     Cluster(Over),
 }
 
@@ -129,18 +132,6 @@ impl<'a> Work<'a> for Exchanger<'a> {
             let begin = || Box::new(Standby::new(job, setup));
             self.standby.get_or_insert_with(begin).wait().await
         })
-    }
-}
-
-impl From<client::Error> for Interruption {
-    fn from(error: client::Error) -> Self {
-        Self::Group(error)
-    }
-}
-
-impl From<Over> for Interruption {
-    fn from(over: Over) -> Self {
-        Self::Cluster(over)
     }
 }
 

@@ -35,7 +35,7 @@ use edge_cluster::streams;
 use edge_config::Jobs;
 use edge_egress::Readers;
 use edge_ingest::Ingests;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// What jobs need of their edge.
 pub struct Context {
@@ -160,7 +160,7 @@ impl Job {
                 () = self.changed.notified() => {}
                 () = self.lease.changed(&standing) => {}
                 () = self.lease.confirmed(), if awaits_confirmation => {}
-                () = sleep_until(deadline.map(Into::into)) => {}
+                () = sleep_until(deadline) => {}
                 Some(result) = async { Some(attempt.as_mut()?.await) } => {
                     attempt = None;
                     self.change(|it| it.handle_end(result, Instant::now()));

@@ -20,11 +20,12 @@ use node::metrics::{Metrics, level};
 use node::origins::Client;
 use node::resolve::Addresses;
 use node::shutdown::Drain;
+use node::task::Owned;
 use node_lease::Leases;
 use parking_lot::{Mutex, MutexGuard};
 use problems::Inspection;
 use tokio::sync::{mpsc, watch};
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -60,7 +61,7 @@ pub struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
 
 struct Entry {
     job: Arc<Job>,
-    task: JoinHandle<()>,
+    task: Owned<()>,
 }
 
 /// See the [module](self).
@@ -493,7 +494,7 @@ impl Worker {
             } else if let Some(job) =
                 Job::new(offer, rule, &hosts, self.context.clone()).map(Arc::new)
             {
-                let task = node::task::spawn(run(job.clone()));
+                let task = Owned::new(node::task::spawn(run(job.clone())));
                 running.insert(id, Entry { job, task });
             }
         }
@@ -562,12 +563,6 @@ impl Worker {
             report: Arc::new(report),
             rules: self.rules.clone(),
         }
-    }
-}
-
-impl Drop for Entry {
-    fn drop(&mut self) {
-        self.task.abort();
     }
 }
 

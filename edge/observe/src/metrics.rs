@@ -95,7 +95,7 @@ impl Refused {
 }
 
 /// RTMFP handshakes since the start, by the step they reached.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, derive_more::AddAssign)]
 pub struct Handshakes {
     /// Hellos answered.
     pub begun: u64,
@@ -111,19 +111,8 @@ pub struct Handshakes {
     pub limited: u64,
 }
 
-impl std::ops::AddAssign for Handshakes {
-    fn add_assign(&mut self, other: Self) {
-        self.begun += other.begun;
-        self.agreed += other.agreed;
-        self.completed += other.completed;
-        self.refused += other.refused;
-        self.forged += other.forged;
-        self.limited += other.limited;
-    }
-}
-
 /// A number of viewers, in thousandths: an HLS viewer may load only some of its segments from this edge.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::AddAssign)]
 pub struct Share(pub u64);
 
 impl Share {
@@ -147,12 +136,6 @@ impl Share {
     #[expect(clippy::cast_precision_loss, reason = "no audience is that large")]
     fn exact(self) -> f64 {
         self.0 as f64 / 1_000.0
-    }
-}
-
-impl std::ops::AddAssign for Share {
-    fn add_assign(&mut self, other: Self) {
-        self.0 += other.0;
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::collections::HashMap;
-use std::ops::AddAssign;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -35,7 +34,7 @@ pub struct Counts {
 }
 
 /// What clients have sent and received.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, derive_more::AddAssign)]
 pub struct Traffic {
     pub bytes_in: u64,
     pub bytes_out: u64,
@@ -52,18 +51,6 @@ pub struct Messages {
     pub sent: u64,
     /// Frames that it has skipped because it was too slow.
     pub dropped: u64,
-}
-
-impl AddAssign for Traffic {
-    fn add_assign(&mut self, other: Self) {
-        self.bytes_in += other.bytes_in;
-        self.bytes_out += other.bytes_out;
-        self.messages_in += other.messages_in;
-        self.messages_out += other.messages_out;
-        self.messages_dropped += other.messages_dropped;
-        self.reads += other.reads;
-        self.writes += other.writes;
-    }
 }
 
 impl From<Traffic> for v1::Traffic {

@@ -1,4 +1,4 @@
-//! What all parts use to run: identifiers, mailboxes, timers, randomness and rate limits.
+//! What all parts use to run: identifiers, mailboxes, randomness and rate limits.
 #![allow(
     missing_docs,
     reason = "only the other crates of the edge use these items"
@@ -8,5 +8,4 @@ pub mod ids;
 pub mod mailbox;
 pub mod random;
 pub mod rates;
-pub mod timer;
 pub mod turn;

@@ -39,13 +39,13 @@ use edge_egress::viewers::{self, Viewers};
 use edge_http::connection;
 use edge_observe::metrics::{EdgeMetrics, Handshakes};
 use edge_observe::trace::DeliverySpan;
-use edge_runtime::timer::sleep_until;
 use edge_runtime::turn;
 use edge_transport::datagrams::Socket;
 use edge_transport::ice;
 use edge_transport::rtmfp::{self as listener, Clients, Listener, NewClient};
 use edge_transport::udp::{self, Claimant, Port};
 use edge_transport::{Accepted, Shared, WeakShared};
+use node::clock::sleep_until;
 
 /// What all shards of an edge are given.
 #[derive(Clone)]

@@ -198,12 +198,7 @@ impl Follower {
         let mut requests = self.requests.lock().await;
         let mut leave_at = None;
         loop {
-            let leave = async {
-                match leave_at {
-                    Some(time) => tokio::time::sleep_until(time).await,
-                    None => std::future::pending().await,
-                }
-            };
+            let leave = async { node::clock::sleep_until(leave_at).await };
             tokio::select! {
                 update = updates.try_next() => {
                     let Some(update) = update? else { return Ok(()) };

@@ -1,4 +1,4 @@
-//! The command line of an edge, shared by `selvage-edge` and `selvage edge`.
+//! The command `selvage edge`.
 
 use std::path::PathBuf;
 use std::process::ExitCode;

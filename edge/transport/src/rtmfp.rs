@@ -45,7 +45,7 @@ use edge_observe::trace::RequestTrace;
 use edge_runtime::ids::next_seed;
 use edge_runtime::mailbox::Shards;
 use edge_runtime::random::SystemRandom;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// What the listeners of an edge share.
 #[derive(Clone)]
@@ -80,7 +80,7 @@ impl Shared {
         peers: peers::Handle,
         forwarding: Forwarding,
     ) -> Result<Self, rtmfp::Error> {
-        let mut random = SystemRandom::default();
+        let mut random = SystemRandom;
         let identity = Identity::ephemeral(GROUPS, true, None, &mut random)?;
         let mut secret = [0; 32];
         random.fill(&mut secret);
@@ -166,6 +166,8 @@ pub trait Clients {
 }
 
 /// Accepts RTMFP clients at one shard.
+#[derive(derive_more::Debug)]
+#[debug("Listener")]
 pub struct Listener {
     shard: usize,
     /// The peer ID of this edge.
@@ -189,12 +191,6 @@ pub struct Listener {
     forwarding: Arc<Forwarding>,
 }
 
-impl std::fmt::Debug for Listener {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Listener")
-    }
-}
-
 impl Listener {
     /// The listener of one shard of `count`.
     pub fn new(shared: Shared, shard: usize, count: usize, metrics: Rc<ShardMetrics>) -> Self {
@@ -206,7 +202,7 @@ impl Listener {
         config.sessions_max = shared.sessions_max;
         config.numbers = endpoint::Numbers { index, count };
         let cookies = Cookies::new(shared.secret, shared.begin);
-        let random = Box::new(SystemRandom::default());
+        let random = Box::new(SystemRandom);
         Self {
             shard,
             id,
@@ -230,7 +226,7 @@ impl Listener {
     pub(super) async fn until_work(&self, due: Option<Instant>) {
         tokio::select! {
             () = self.wake.notified() => {}
-            () = sleep_until(due.map(Into::into)) => {}
+            () = sleep_until(due) => {}
         }
     }
 

@@ -32,7 +32,7 @@ pub(super) async fn open(
     }
     let mut c1 = [0; BLOCK_LEN];
     client.read_exact(&mut c1).await?;
-    let answer = rtmpe::answer(&c1, &mut SystemRandom::default());
+    let answer = rtmpe::answer(&c1, &mut SystemRandom);
     let (answer, ciphers) =
         answer.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
     client.write_all(&answer).await?;

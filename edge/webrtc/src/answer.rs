@@ -4,11 +4,13 @@ use std::fmt::Write as _;
 use std::net::SocketAddr;
 
 /// An address of a client or of the server, with its transport.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
 pub enum Endpoint {
     /// UDP.
+    #[display("udp://{_0}")]
     Udp(SocketAddr),
     /// TCP, with a length before each packet (RFC 4571).
+    #[display("tcp://{_0}")]
     Tcp(SocketAddr),
 }
 
@@ -45,14 +47,5 @@ impl Answer {
             }
         }
         text
-    }
-}
-
-impl std::fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Udp(address) => write!(f, "udp://{address}"),
-            Self::Tcp(address) => write!(f, "tcp://{address}"),
-        }
     }
 }

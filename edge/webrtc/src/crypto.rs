@@ -1,6 +1,5 @@
 //! The cryptography of `str0m`, with a DTLS that accepts the certificates of libdatachannel and drops the data of data channels.
 
-use std::fmt;
 use std::sync::{Arc, LazyLock};
 use std::time::Instant;
 
@@ -39,6 +38,8 @@ const P384_KEY: &[u8] = b"\x06\x05\x2b\x81\x04\x00\x22\x03\x62\x00";
 #[derive(Debug)]
 struct Provider;
 
+#[derive(derive_more::Debug)]
+#[debug("Dtls")]
 struct Dtls(dimpl::Dtls);
 
 impl SignatureVerifier for Provider {
@@ -138,12 +139,6 @@ impl DtlsInstance for Dtls {
 
     fn close(&mut self) -> Result<(), DtlsImplError> {
         self.0.close()
-    }
-}
-
-impl fmt::Debug for Dtls {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Dtls")
     }
 }
 

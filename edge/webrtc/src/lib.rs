@@ -31,4 +31,6 @@ pub use self::answer::{Answer, Endpoint};
 pub use self::identity::Identity;
 pub use self::offer::{OFFER_BYTES_MAX, Offer, Refusal, Role, ice_user};
 pub use self::order::order_for_offload;
-pub use self::peer::{Call, Closed, Media, Output, Peer};
+#[cfg(any(test, feature = "fuzzing"))]
+pub use self::peer::testing::Call;
+pub use self::peer::{Closed, Media, Output, Peer};

@@ -1,11 +1,12 @@
 //! One connection: ICE, DTLS and SRTP.
 
 mod backlog;
-mod call;
 mod negotiation;
 mod pacer;
 mod payloads;
 mod repair;
+#[cfg(any(test, feature = "fuzzing"))]
+pub(crate) mod testing;
 mod unwritten;
 
 use std::collections::VecDeque;
@@ -24,7 +25,6 @@ use str0m::rtp::RawPacket;
 use str0m::{Event, Input, Reason, Rtc, RtcError};
 
 use self::backlog::Backlog;
-pub use self::call::Call;
 use self::negotiation::{Track, fourcc, negotiate};
 use self::pacer::Pacer;
 use self::payloads::Payloads;

@@ -50,7 +50,8 @@ pub type Trace = Arc<dyn Fn(String, u32) -> Boxed<'static, ApiReply> + Send + Sy
 pub type Left = Arc<dyn Fn() -> usize + Send + Sync>;
 
 /// What the admin interface serves.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Admin")]
 pub struct Admin {
     /// The name of this node.
     pub node: String,
@@ -66,12 +67,6 @@ pub struct Admin {
     pub trace: Option<Trace>,
     /// The pages and streams for viewers, at edges.
     pub viewers: Option<Router>,
-}
-
-impl std::fmt::Debug for Admin {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Admin").finish_non_exhaustive()
-    }
 }
 
 impl Admin {

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use ledger::lease::{Fence, Holder, Keep, Reply, Standing, TERM};
 use model::{Epoch, LogIndex};
+use node::clock::now;
 use node::task::Boxed;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{Notify, watch};
@@ -71,7 +72,7 @@ impl Leases {
                 drop(shared);
                 let answered = tokio::select! {
                     Some(Ok((seq, Ok(answer)))) = requests.join_next() => Some((seq, answer)),
-                    () = until(deadline) => None,
+                    () = node::clock::sleep_until(deadline) => None,
                     () = wake.notified() => None,
                 };
                 if let (Some((seq, answer)), Some(shared)) = (answered, weak.upgrade()) {
@@ -194,7 +195,7 @@ impl Lease {
             };
             tokio::select! {
                 _ = answered.changed() => {}
-                () = until(ends) => {}
+                () = node::clock::sleep_until(ends) => {}
             }
         }
     }
@@ -225,16 +226,5 @@ impl Drop for Lease {
     fn drop(&mut self) {
         self.leases.0.holder().release(&self.name, now());
         self.leases.0.wake.notify_one();
-    }
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline.into()).await,
-        None => std::future::pending().await,
     }
 }

@@ -1,6 +1,5 @@
 //! Reads the file of a segment.
 
-use std::fmt;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -19,13 +18,16 @@ use super::{Reader, client};
 const SEGMENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Why a segment cannot be read. A later variant is the worse reason.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub enum Unreadable {
     /// No origin has the segment, or its file is damaged.
+    #[error("no origin has this segment")]
     Gone,
     /// An origin that may have the segment does not answer.
+    #[error("an origin that may have this segment does not answer")]
     Origin,
     /// The object store fails.
+    #[error("the object store is unavailable")]
     Store,
 }
 
@@ -119,15 +121,3 @@ async fn receive(
     }
     Ok(file)
 }
-
-impl fmt::Display for Unreadable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Gone => "no origin has this segment",
-            Self::Origin => "an origin that may have this segment does not answer",
-            Self::Store => "the object store is unavailable",
-        })
-    }
-}
-
-impl std::error::Error for Unreadable {}

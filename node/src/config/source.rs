@@ -215,39 +215,6 @@ impl Sources {
         }
     }
 
-    /// Takes a whole tree of overrides, in which `None` sets nothing. Each key is named as the
-    /// flag `--key.with.dots` in errors.
-    #[must_use]
-    pub fn overrides(mut self, tree: impl Serialize) -> Self {
-        if let Ok(tree) = Value::serialize(tree) {
-            self.override_below("", tree);
-        }
-        self
-    }
-
-    fn override_below(&mut self, path: &str, value: Value) {
-        match value {
-            Value::Empty(..) => {}
-            Value::Dict(_, dict) => {
-                for (key, value) in dict {
-                    self.override_below(&super::join(path, &key), value);
-                }
-            }
-            value @ (Value::String(..)
-            | Value::Char(..)
-            | Value::Bool(..)
-            | Value::Num(..)
-            | Value::Array(..)) => {
-                let flag = Flag {
-                    name: format!("--{path}"),
-                    key: path.into(),
-                    value,
-                };
-                self.flags.push(flag);
-            }
-        }
-    }
-
     /// Reads the file, if there is one, and returns its path.
     pub(super) fn read_file(&mut self) -> Result<Option<PathBuf>, Error> {
         let Some(path) = self.path.take() else {

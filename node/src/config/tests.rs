@@ -127,36 +127,6 @@ fn flags_win_over_variables_and_variables_over_the_file() {
 }
 
 #[test]
-fn a_tree_of_overrides_sets_only_present_values() {
-    #[derive(Serialize)]
-    struct Flags {
-        node: Option<&'static str>,
-        grace: Option<&'static str>,
-        rtmp: Inner,
-    }
-    #[derive(Serialize)]
-    struct Inner {
-        players: Option<u16>,
-    }
-    let flags = Flags {
-        node: None,
-        grace: Some("3s"),
-        rtmp: Inner { players: Some(7) },
-    };
-    let loaded = file("node = 'f'")
-        .overrides(flags)
-        .load::<Config>()
-        .unwrap();
-    assert_eq!(loaded.value.node, "f");
-    assert_eq!(loaded.value.grace, Duration::from_secs(3));
-    assert_eq!(loaded.value.rtmp.players, 7);
-    assert_eq!(
-        loaded.origin("rtmp.players").to_string(),
-        "flag --rtmp.players"
-    );
-}
-
-#[test]
 fn a_variable_is_read_as_the_key_needs_it() {
     let variables = [
         ("SELVAGE_NODE", "17"),

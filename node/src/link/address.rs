@@ -2,7 +2,6 @@
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
-use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::pin::Pin;
@@ -18,13 +17,16 @@ use crate::limits;
 
 /// The address of a link. Addresses are ordered and compared by their printed form, which is also
 /// the input of the hash that selects an origin.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, derive_more::Display)]
 pub enum Address {
     /// `host:port`; an IPv6 address is in brackets.
+    #[display("{_0}")]
     Tcp(String),
     /// The path of a Unix socket.
+    #[display("unix:{}", _0.display())]
     Unix(PathBuf),
     /// A server in this process.
+    #[display("duplex:{}", _0.name)]
     Duplex(Duplex),
 }
 
@@ -39,16 +41,6 @@ impl Address {
                 host.trim_start_matches('[').trim_end_matches(']')
             }
             Self::Unix(_) | Self::Duplex(_) => "",
-        }
-    }
-}
-
-impl fmt::Display for Address {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Tcp(host_port) => f.write_str(host_port),
-            Self::Unix(path) => write!(f, "unix:{}", path.display()),
-            Self::Duplex(duplex) => write!(f, "duplex:{}", duplex.name),
         }
     }
 }
@@ -104,9 +96,7 @@ impl FromStr for Address {
         }
         let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
         port.parse::<u16>().map_err(|_| bad())?;
-        let bracketed = host
-            .strip_prefix('[')
-            .and_then(|host| host.strip_suffix(']'));
+        let bracketed = host.strip_circumfix('[', ']');
         let sound = match bracketed {
             Some(ip) => ip.parse::<std::net::Ipv6Addr>().is_ok(),
             None => {
@@ -126,7 +116,8 @@ impl FromStr for Address {
 
 /// The connecting side of an in-process link. It can be dialled any number of times; clones dial
 /// the same server.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Duplex({:?})", self.name)]
 pub struct Duplex {
     name: String,
     /// A trait object, because addresses are keys in sets and maps, and a channel would be a part
@@ -155,12 +146,6 @@ impl Duplex {
         }
         let text = format!("no listener at duplex:{}", self.name);
         Err(io::Error::new(io::ErrorKind::ConnectionRefused, text))
-    }
-}
-
-impl fmt::Debug for Duplex {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Duplex").field(&self.name).finish()
     }
 }
 

@@ -3,9 +3,9 @@
 //! A [`Detour`] only carries bytes. TLS and the proof of the secret run between the two ends, as on a
 //! direct connection.
 
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use std::{fmt, io};
 
 use hyper::body::Bytes;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
@@ -23,7 +23,8 @@ const HEAD_START: Duration = Duration::from_millis(500);
 const CHUNK_BYTES: usize = 64 * 1024;
 
 /// Opens a byte stream to an address through another node.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Detour")]
 pub struct Detour(Arc<Open>);
 
 type Open = dyn Fn(Address) -> Boxed<'static, Option<DuplexStream>> + Send + Sync;
@@ -105,9 +106,3 @@ impl PartialEq for Detour {
 }
 
 impl Eq for Detour {}
-
-impl fmt::Debug for Detour {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Detour")
-    }
-}

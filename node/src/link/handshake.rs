@@ -113,7 +113,7 @@ pub(super) async fn as_client(io: &mut Io, secrets: &[Secret]) -> Result<(), Err
         return Err(Error::Wrong);
     }
     let is_answered = challenge.is_answered(secrets, &answer);
-    is_answered.then_some(()).ok_or(Error::Impostor)
+    is_answered.ok_or(Error::Impostor)
 }
 
 /// The server's side, after it has read [`GREETING`].
@@ -195,8 +195,7 @@ async fn send(io: &mut Io, parts: &[&[u8]]) -> io::Result<()> {
 
 fn nonce() -> io::Result<Nonce> {
     let mut nonce = Nonce::default();
-    let random = rustls::crypto::aws_lc_rs::default_provider().secure_random;
-    let filled = random.fill(&mut nonce);
+    let filled = aws_lc_rs::rand::fill(&mut nonce);
     filled.map_err(|_| io::Error::other("the system provides no random bytes"))?;
     Ok(nonce)
 }

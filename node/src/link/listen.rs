@@ -3,20 +3,20 @@
 use std::fmt;
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use rustls::ServerConfig;
-use tokio::net::{TcpListener, UnixListener};
+use tokio::net::TcpListener;
 use tokio::sync::{AcquireError, OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::task::{AbortHandle, JoinHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 use tokio_stream::Stream;
 
 use super::pending::Pending;
-use super::{Address, Admission, DuplexListener, Io, Settings};
+use super::{Admission, DuplexListener, Io, Settings};
+use crate::task::Owned;
 use crate::{descriptors, limits};
 
 /// A bound listener that does not accept connections yet.
@@ -30,18 +30,7 @@ pub struct Listener {
 #[derive(Debug)]
 enum Socket {
     Tcp(TcpListener, SocketAddr),
-    Unix(UnixListener, SocketFile),
     Duplex(DuplexListener),
-}
-
-/// The file of a Unix socket, removed with its listener.
-#[derive(Debug)]
-struct SocketFile(PathBuf);
-
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_file(&self.0);
-    }
 }
 
 impl Listener {
@@ -63,45 +52,9 @@ impl Listener {
         Ok(Self::on(Socket::Tcp(listener, addr)))
     }
 
-    /// Binds a Unix socket. The socket file of a dead process is replaced, that of a running one is
-    /// not.
-    ///
-    /// # Errors
-    /// The system refuses the path, or the socket is in use.
-    pub async fn unix(path: impl AsRef<Path>) -> io::Result<Self> {
-        let path = path.as_ref();
-        if is_socket(path)
-            && let Err(error) = tokio::net::UnixStream::connect(path).await
-            // Any other failure, such as a full backlog, shows that the socket is served.
-            && error.kind() == io::ErrorKind::ConnectionRefused
-        {
-            std::fs::remove_file(path)?;
-        }
-        let listener = UnixListener::bind(path)?;
-        Ok(Self::on(Socket::Unix(
-            listener,
-            SocketFile(path.to_owned()),
-        )))
-    }
-
     /// Serves an in-process link.
     pub fn duplex(listener: DuplexListener) -> Self {
         Self::on(Socket::Duplex(listener))
-    }
-
-    /// Binds `address`. TCP names are resolved, and the first address is used.
-    ///
-    /// # Errors
-    /// Those of [`Listener::tcp`] and [`Listener::unix`]; in-process addresses cannot be bound.
-    pub async fn bind(address: &Address) -> io::Result<Self> {
-        match address {
-            Address::Tcp(host_port) => {
-                let addr = tokio::net::lookup_host(host_port.as_str()).await?.next();
-                Self::tcp(addr.ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))?).await
-            }
-            Address::Unix(path) => Self::unix(path).await,
-            Address::Duplex(_) => Err(io::Error::from(io::ErrorKind::Unsupported)),
-        }
     }
 
     /// Requires TLS of TCP peers; see [`crate::tls::server_config`].
@@ -126,7 +79,7 @@ impl Listener {
     ) -> mpsc::UnboundedReceiver<super::Call<Request, Response>> {
         match &self.socket {
             Socket::Duplex(listener) => listener.desk.open(),
-            Socket::Tcp(..) | Socket::Unix(..) => mpsc::unbounded_channel().1,
+            Socket::Tcp(..) => mpsc::unbounded_channel().1,
         }
     }
 
@@ -134,7 +87,7 @@ impl Listener {
     pub fn local_addr(&self) -> Option<SocketAddr> {
         match &self.socket {
             Socket::Tcp(_, addr) => Some(*addr),
-            Socket::Unix(..) | Socket::Duplex(_) => None,
+            Socket::Duplex(_) => None,
         }
     }
 
@@ -143,14 +96,14 @@ impl Listener {
         let (accepted, connections) = mpsc::channel(limits::ACCEPTED_WAITING);
         let tls = self.tls.map(TlsAcceptor::from);
         let accepting = match self.socket {
-            socket @ (Socket::Tcp(..) | Socket::Unix(..)) => {
-                crate::task::spawn(accept_sockets(socket, (tls, self.admission), accepted))
+            Socket::Tcp(listener, _) => {
+                crate::task::spawn(accept_sockets(listener, (tls, self.admission), accepted))
             }
             Socket::Duplex(listener) => crate::task::spawn(accept_duplex(listener, accepted)),
         };
         Incoming {
             connections,
-            accepting,
+            _accepting: Owned::new(accepting),
         }
     }
 }
@@ -159,7 +112,6 @@ impl fmt::Display for Listener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.socket {
             Socket::Tcp(_, addr) => addr.fmt(f),
-            Socket::Unix(_, file) => write!(f, "unix:{}", file.0.display()),
             Socket::Duplex(_) => f.write_str("duplex"),
         }
     }
@@ -170,7 +122,7 @@ impl fmt::Display for Listener {
 #[derive(Debug)]
 pub struct Incoming {
     connections: mpsc::Receiver<Io>,
-    accepting: JoinHandle<()>,
+    _accepting: Owned<()>,
 }
 
 impl Stream for Incoming {
@@ -181,33 +133,8 @@ impl Stream for Incoming {
     }
 }
 
-impl Drop for Incoming {
-    fn drop(&mut self) {
-        self.accepting.abort();
-    }
-}
-
-/// An accepted connection, with the peer's address and the local one if it is TCP.
-type Accepted = (Io, Option<(SocketAddr, SocketAddr)>);
-
-impl Socket {
-    async fn accept(&self) -> io::Result<Option<Accepted>> {
-        match self {
-            Self::Tcp(listener, _) => {
-                let (io, peer) = listener.accept().await?;
-                // `serve_with_incoming` does not set it, and delayed window updates cost a factor
-                // of ten. Both calls fail only if the peer has closed the connection.
-                let local = io.set_nodelay(true).and_then(|()| io.local_addr()).ok();
-                Ok(local.map(|local| (Io::tcp(io), Some((peer, local)))))
-            }
-            Self::Unix(listener, _) => Ok(Some((Io::unix(listener.accept().await?.0), None))),
-            Self::Duplex(_) => Err(io::ErrorKind::Unsupported.into()),
-        }
-    }
-}
-
 async fn accept_sockets(
-    socket: Socket,
+    listener: TcpListener,
     (tls, admission): (Option<TlsAcceptor>, Admission),
     admitted: mpsc::Sender<Io>,
 ) {
@@ -222,24 +149,29 @@ async fn accept_sockets(
     while admitted.reserve().await.is_ok()
         && let Ok(place) = place(&places).await
     {
-        let (io, ends) = match socket.accept().await {
-            Ok(Some(accepted)) => accepted,
-            Ok(None) => continue,
+        let (io, peer) = match listener.accept().await {
+            Ok(accepted) => accepted,
             Err(error) => {
                 pause(&error).await;
                 continue;
             }
         };
+        // `serve_with_incoming` does not set `TCP_NODELAY`, and delayed window updates cost a factor of ten. Both calls fail only
+        // if the peer has closed the connection.
+        let Ok(local) = io.set_nodelay(true).and_then(|()| io.local_addr()) else {
+            continue;
+        };
+        let ends = Some((peer, local));
         while handshakes.try_join_next().is_some() {}
         pending.forget(AbortHandle::is_finished);
         let (tls, admission, admitted) = (tls.clone(), admission.clone(), admitted.clone());
         let handshake = handshakes.spawn(crate::task::boxed(async move {
-            if let Some(io) = admission.admit(io.at(place), tls, ends).await {
+            if let Some(io) = admission.admit(Io::tcp(io).at(place), tls, ends).await {
                 // It fails only if the server has ended.
                 let _ = admitted.send(io).await;
             }
         }));
-        if let Some(displaced) = pending.add(ends.map(|(peer, _)| peer.ip()), handshake) {
+        if let Some(displaced) = pending.add(Some(peer.ip()), handshake) {
             displaced.abort();
         }
     }
@@ -268,9 +200,4 @@ async fn accept_duplex(mut listener: DuplexListener, accepted: mpsc::Sender<Io>)
 async fn pause(error: &io::Error) {
     tracing::warn!(%error, "cannot accept a link");
     tokio::time::sleep(limits::ACCEPT_PAUSE).await;
-}
-
-fn is_socket(path: &Path) -> bool {
-    use std::os::unix::fs::FileTypeExt as _;
-    std::fs::symlink_metadata(path).is_ok_and(|metadata| metadata.file_type().is_socket())
 }

@@ -222,13 +222,8 @@ impl PerAddress {
     }
 
     /// Number of addresses that have a task.
-    pub fn len(&self) -> usize {
+    pub fn count(&self) -> usize {
         self.by_address.len()
-    }
-
-    /// Whether no address has a task.
-    pub fn is_empty(&self) -> bool {
-        self.by_address.is_empty()
     }
 }
 

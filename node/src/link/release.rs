@@ -1,13 +1,13 @@
 //! Decides whether the releases of two nodes work together.
 
-use std::fmt;
 use std::str::FromStr;
 
 /// The oldest release that this one works with in a cluster: the last line of `tools/releases.txt`.
 const OLDEST: Version = Version::new(0, 5, 0);
 
 /// A version number, such as `0.4.0`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{}.{}.{}", _0[0], _0[1], _0[2])]
 pub struct Version([u32; 3]);
 
 /// The text is not three numbers with dots between them.
@@ -15,8 +15,9 @@ pub struct Version([u32; 3]);
 #[error("expected a version such as 0.4.0")]
 pub struct BadVersion;
 
-/// What a node announces about itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// What a node announces about itself. It is shown in the syntax of the header `user-agent`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("selvage/{version} oldest/{oldest}")]
 pub struct Release {
     /// The node's version.
     pub version: Version,
@@ -51,13 +52,6 @@ impl FromStr for Version {
         let numbers: Result<Vec<u32>, _> = numbers.map(str::parse).collect();
         let numbers = numbers.ok().and_then(|numbers| numbers.try_into().ok());
         numbers.map(Self).ok_or(BadVersion)
-    }
-}
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let [major, minor, patch] = self.0;
-        write!(f, "{major}.{minor}.{patch}")
     }
 }
 
@@ -103,13 +97,6 @@ impl Release {
             version: version("selvage/")?,
             oldest: version("oldest/")?,
         })
-    }
-}
-
-/// The announcement, in the syntax of the header `user-agent`.
-impl fmt::Display for Release {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "selvage/{} oldest/{}", self.version, self.oldest)
     }
 }
 

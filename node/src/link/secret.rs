@@ -1,6 +1,5 @@
 //! The file with the shared secrets of links.
 
-use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,7 +17,8 @@ const CACHED_FOR: Duration = Duration::from_secs(1);
 
 /// A file with one secret in each line. Two nodes accept each other if their files have a line in
 /// common. New connections use the current content. Clones share what was read.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("SecretFile")]
 pub struct SecretFile {
     path: PathBuf,
     cache: Arc<Mutex<Option<Cached>>>,
@@ -138,12 +138,6 @@ impl PartialEq for SecretFile {
 }
 
 impl Eq for SecretFile {}
-
-impl fmt::Debug for SecretFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SecretFile").finish_non_exhaustive()
-    }
-}
 
 impl Serialize for SecretFile {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -175,49 +175,36 @@ async fn an_in_process_link_is_dialled_many_times() {
     assert_eq!(peer_seen(&again).await, seen("false", "0"));
 }
 
-#[tokio::test]
-async fn a_channel_recovers_when_its_server_restarts() {
-    let dir = tempfile::tempdir().unwrap();
-    let address: Address = format!("unix:{}", dir.path().join("origin").display())
-        .parse()
-        .unwrap();
-    let channel = connect(&address, &Settings::default()).unwrap();
-    assert!(ask(&channel).await.is_err(), "there is no listener");
-    let serving = serve(Listener::bind(&address).await.unwrap());
-    assert_eq!(peer_seen(&channel).await, seen("false", "0"));
-    // As after kill -9, the file stays behind.
-    let Address::Unix(path) = &address else {
-        unreachable!()
-    };
-    serving.abort();
-    let _ = serving.await;
-    let (stale, dead) = (
-        dir.path().join("stale"),
-        Listener::unix(dir.path().join("stale")),
-    );
-    let dead = dead.await.unwrap();
-    std::fs::rename(&stale, path).unwrap();
-    drop(dead);
-    assert!(path.exists());
-    let serving = serve(Listener::bind(&address).await.unwrap());
-    while ask(&channel).await.is_err() {
-        tokio::task::yield_now().await;
-    }
-    serving.abort();
+/// Forwards the connections to a Unix socket, as a sidecar does.
+fn forward(path: &std::path::Path, to: std::net::SocketAddr) -> JoinHandle<()> {
+    let socket = tokio::net::UnixListener::bind(path).unwrap();
+    tokio::spawn(async move {
+        while let Ok((mut near, _)) = socket.accept().await {
+            let mut far = tokio::net::TcpStream::connect(to).await.unwrap();
+            let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
+        }
+    })
 }
 
 #[tokio::test]
-async fn a_socket_in_use_is_not_replaced() {
+async fn a_channel_to_a_unix_socket_recovers_when_its_server_restarts() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("origin");
-    let first = Listener::unix(&path).await.unwrap();
-    let refused = Listener::unix(&path).await.expect_err("it is in use");
-    assert_eq!(refused.kind(), std::io::ErrorKind::AddrInUse);
-    drop(first);
-    assert!(!path.exists());
-    std::fs::write(&path, "not a socket").unwrap();
-    assert!(Listener::unix(&path).await.is_err());
-    assert_eq!(std::fs::read(&path).unwrap(), b"not a socket");
+    let address: Address = format!("unix:{}", path.display()).parse().unwrap();
+    let channel = connect(&address, &Settings::default()).unwrap();
+    assert!(ask(&channel).await.is_err(), "there is no listener");
+    let (listener, _) = tcp().await;
+    let origin = listener.local_addr().unwrap();
+    let _serving = serve(listener);
+    let forwarding = forward(&path, origin);
+    assert_eq!(peer_seen(&channel).await, seen("true", "0"));
+    forwarding.abort();
+    let _ = forwarding.await;
+    std::fs::remove_file(&path).unwrap();
+    let _forwarding = forward(&path, origin);
+    while ask(&channel).await.is_err() {
+        tokio::task::yield_now().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -1,6 +1,5 @@
 //! Mutual TLS for links: the configured files, and the configurations made from them.
 
-use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -97,7 +96,8 @@ impl Validate for Tls {
 }
 
 /// Both sides' configuration for mutual TLS.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Mutual({:?})", self.identity)]
 pub struct Mutual {
     /// For clients.
     pub client: ClientTls,
@@ -119,11 +119,5 @@ impl Mutual {
     #[must_use]
     pub fn identity(&self) -> Arc<Identity> {
         self.identity.clone()
-    }
-}
-
-impl fmt::Debug for Mutual {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Mutual").field(&self.identity).finish()
     }
 }

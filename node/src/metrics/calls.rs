@@ -3,7 +3,6 @@
 //! A call is measured until the head of its response: a unary call as a whole, a stream until it is
 //! accepted.
 
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,8 +1,8 @@
 //! Drives the [`Watch`] of one origin: makes its probes, and holds calls while the origin is silent.
 
 use std::sync::Arc;
-use std::time::Instant;
 
+use crate::clock::now;
 use problems::silence::{Admission, Watch};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -99,8 +99,4 @@ impl Silence {
             is_silent != was_silent
         });
     }
-}
-
-fn now() -> Instant {
-    tokio::time::Instant::now().into_std()
 }

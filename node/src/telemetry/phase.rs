@@ -56,8 +56,9 @@ pub fn is_traced() -> bool {
 }
 
 /// A part of the work on a request, from its beginning to its end. Dropping it ends it.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
 #[must_use = "a phase ends when it is dropped"]
+#[debug("{:?}", self.place)]
 pub struct Phase {
     /// `None` if it is not recorded.
     span: Option<Box<Span>>,
@@ -266,12 +267,6 @@ impl Phase {
         if let Some(mut span) = self.span.take() {
             span.end_with_timestamp(when);
         }
-    }
-}
-
-impl fmt::Debug for Phase {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Debug::fmt(&self.place, f)
     }
 }
 

@@ -34,8 +34,8 @@ fn spans(test: impl FnOnce()) -> HashMap<String, SpanData> {
 
 /// The context of a span as text.
 fn text_of(span: &tracing::Span) -> String {
-    let mut headers = HeaderMap::new();
-    span.in_scope(|| inject_headers(&mut headers));
+    let mut headers = MetadataMap::new();
+    span.in_scope(|| inject(&mut headers));
     let text = headers
         .get("traceparent")
         .map(|text| text.to_str().unwrap());
@@ -65,12 +65,14 @@ fn the_context_passes_client_and_server_layers() {
             async { tracing::info_span!("work").in_scope(|| ()) }.await;
             Ok::<_, std::io::Error>(http::Response::new(()))
         }));
-        let client = Inject.layer(server);
         let call = async {
-            let request = Request::get("http://x/fabric.v1.Media/Link")
+            let mut request = Request::get("http://x/fabric.v1.Media/Link")
                 .body(())
                 .unwrap();
-            client.oneshot(request).await.unwrap();
+            let mut metadata = MetadataMap::new();
+            inject(&mut metadata);
+            *request.headers_mut() = metadata.into_headers();
+            server.oneshot(request).await.unwrap();
         };
         block_on(call.instrument(tracing::info_span!("publish")));
     });
@@ -96,7 +98,10 @@ fn the_context_passes_metadata_and_headers() {
         edge.in_scope(|| inject(&mut metadata));
         let text = text_of(&edge);
         assert_eq!(metadata.get("traceparent").unwrap().to_str().unwrap(), text);
-        let caller = extract(&metadata).span().span_context().clone();
+        let caller = extract_headers(metadata.as_ref())
+            .span()
+            .span_context()
+            .clone();
         assert!(caller.is_valid() && caller.is_remote());
         let origin = below(&text, tracing::info_span!("origin"));
         assert_eq!(text_of(&origin)[..36], text[..36]);

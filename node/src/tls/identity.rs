@@ -1,6 +1,5 @@
 //! A certificate chain with its key.
 
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -23,6 +22,8 @@ use super::{Error, Files, Reload, Reloaded, certificates, provider, read, sectio
 use crate::pem::{self, Section};
 
 /// A certificate chain with its key, replaceable while configurations use it.
+#[derive(derive_more::Debug)]
+#[debug("Identity({:?})", source.as_ref().map(|source| &source.files))]
 pub struct Identity {
     current: RwLock<Arc<CertifiedKey>>,
     source: Option<Source>,
@@ -217,15 +218,6 @@ impl Reload for Identity {
             }
         }
         reloaded
-    }
-}
-
-impl fmt::Debug for Identity {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let files = self.source.as_ref().map(|source| &source.files);
-        f.debug_struct("Identity")
-            .field("files", &files)
-            .finish_non_exhaustive()
     }
 }
 

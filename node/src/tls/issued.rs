@@ -1,6 +1,5 @@
 //! A certificate that the server gets from an authority while it runs.
 
-use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -17,7 +16,8 @@ use super::identity::{parse_combined, validity};
 
 /// The current certificate of a domain. Handshakes fail until there is one: a self-signed substitute would invite operators
 /// to send their token past a browser's warning.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Issued")]
 pub struct Issued(RwLock<Option<Arc<CertifiedKey>>>);
 
 impl Issued {
@@ -55,12 +55,6 @@ impl Issued {
 impl ResolvesServerCert for Issued {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         self.current()
-    }
-}
-
-impl fmt::Debug for Issued {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Issued").finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,5 @@
 //! The roots that sign the certificates of others.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +20,8 @@ use super::{Error, Identity, Reload, Reloaded, certificates, provider, read};
 ///
 /// It verifies servers and clients as rustls does, and also accepts a peer whose certificate is one of the roots. A file may
 /// contain several roots: while one is being replaced, the old and the new one.
+#[derive(derive_more::Debug)]
+#[debug("Trust({:?})", self.file())]
 pub struct Trust {
     current: RwLock<Verifiers>,
     source: Option<Source>,
@@ -158,14 +159,6 @@ impl Reload for Trust {
 
     fn reload(&self) -> Reloaded {
         self.check()
-    }
-}
-
-impl fmt::Debug for Trust {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Trust")
-            .field("file", &self.file())
-            .finish_non_exhaustive()
     }
 }
 

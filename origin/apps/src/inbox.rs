@@ -169,14 +169,5 @@ impl Inbox {
 }
 
 fn size(event: &ObjectEvent) -> usize {
-    let content = match event {
-        ObjectEvent::Change { slot, value } => slot.as_str().len() + value.0.len(),
-        ObjectEvent::Success { slot } | ObjectEvent::Remove { slot } => slot.as_str().len(),
-        ObjectEvent::Send(payload) => payload.len(),
-        ObjectEvent::UseSuccess
-        | ObjectEvent::Clear
-        | ObjectEvent::Sent { .. }
-        | ObjectEvent::Status(_) => 0,
-    };
-    size_of::<ObjectEvent>() + content
+    size_of::<ObjectEvent>() + event.content_bytes()
 }

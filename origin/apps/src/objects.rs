@@ -248,7 +248,7 @@ impl Task {
                         break true;
                     }
                 }
-                () = until(deadline) => self.replica.handle_timeout(now()),
+                () = node::clock::sleep_until(deadline) => self.replica.handle_timeout(now()),
             }
         };
         queue.end(QueueEnd::Finished);
@@ -368,12 +368,5 @@ impl Task {
         if let Some(sink) = self.sinks.get(&id) {
             sink(news);
         }
-    }
-}
-
-async fn until(deadline: Option<Instant>) {
-    match deadline {
-        Some(deadline) => tokio::time::sleep_until(deadline).await,
-        None => std::future::pending().await,
     }
 }

@@ -229,7 +229,7 @@ pub(super) fn check_listed(state: &State) -> Result<(), Error> {
             "the recording is being indexed: try again".into(),
         ));
     }
-    state.has_answer.then_some(()).ok_or_else(incomplete)
+    state.has_answer.ok_or_else(incomplete)
 }
 
 fn summarize(key: &StreamKey, listing: &Listing) -> Option<RecordingSummary> {

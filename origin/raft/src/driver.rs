@@ -5,7 +5,6 @@
 //! many proposals.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -60,22 +59,13 @@ pub(super) enum Ended {
 }
 
 /// The entries that a member has lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("its data folder is an old copy: it had entry {had} of the log, and now ends at {last}")]
 pub(super) struct LostEntries {
     /// The cluster knows that the member had this entry.
     had: LogIndex,
     /// Its last one.
     last: LogIndex,
-}
-
-impl fmt::Display for LostEntries {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { had, last } = self;
-        write!(
-            f,
-            "its data folder is an old copy: it had entry {had} of the log, and now ends at {last}"
-        )
-    }
 }
 
 pub(super) struct Driver {

@@ -4,7 +4,6 @@ mod hosts;
 mod state;
 
 use std::collections::{HashMap, HashSet};
-use std::fmt;
 
 pub use self::hosts::MayConnect;
 pub(crate) use self::hosts::hosts;
@@ -12,7 +11,8 @@ pub(crate) use self::state::state;
 use crate::tokens::Tokens;
 
 /// Something that does not work as in Flash Media Server.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{file}:{line}: {message}")]
 pub struct Finding {
     /// The path in the application.
     pub file: String,
@@ -20,12 +20,6 @@ pub struct Finding {
     pub line: usize,
     /// What is lacking.
     pub message: String,
-}
-
-impl fmt::Display for Finding {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {}", self.file, self.line, self.message)
-    }
 }
 
 /// Members that do nothing, and handlers that are never called. A test compares them with the manual.

@@ -4,36 +4,13 @@
 #[must_use]
 pub fn names(pattern: &str, name: &str) -> bool {
     let pattern = pattern.trim_start_matches('/');
-    pattern.is_empty() || matches(pattern.as_bytes(), name.as_bytes())
+    pattern.is_empty() || wildmatch::WildMatch::new(pattern).matches(name)
 }
 
 /// Like [`names`], for shared objects: a pattern with `?` also stands for everything in a folder that it matches.
 #[must_use]
 pub fn names_object(pattern: &str, name: &str) -> bool {
     names(pattern, name) || pattern.contains('?') && names(&format!("{pattern}/*"), name)
-}
-
-/// `*` matches any text, and `?` one byte.
-fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut at, mut seen) = (0, 0);
-    let mut star: Option<(usize, usize)> = None;
-    while seen < text.len() {
-        if pattern.get(at) == Some(&b'*') {
-            star = Some((at, seen));
-            at += 1;
-        } else if pattern
-            .get(at)
-            .is_some_and(|byte| *byte == b'?' || *byte == text[seen])
-        {
-            (at, seen) = (at + 1, seen + 1);
-        } else if let Some((place, taken)) = star {
-            star = Some((place, taken + 1));
-            (at, seen) = (place + 1, taken + 1);
-        } else {
-            return false;
-        }
-    }
-    pattern[at..].iter().all(|byte| *byte == b'*')
 }
 
 #[cfg(test)]
@@ -62,7 +39,7 @@ mod tests {
             ("rooms/*", "rooms/1/a", true),
             ("?", "", false),
         ] {
-            let found = matches(pattern.as_bytes(), text.as_bytes());
+            let found = names(pattern, text);
             assert_eq!(found, expected, "{pattern} {text}");
         }
     }

@@ -48,12 +48,12 @@ impl Service {
             self.raft.until_migrated().await?;
             let is_known = key::exists(&self.raft.tables(), whom);
             let unknown = || origin_raft::settings::refused(key::unknown(whom));
-            return is_known.then_some(()).ok_or_else(unknown);
+            return is_known.ok_or_else(unknown);
         }
         let streams = self.raft.streams(usize::MAX).await?;
         let is_published = streams.iter().any(|(key, _)| key.is_called(whom));
         let unknown = || Status::not_found(format!("nobody publishes {whom}"));
-        is_published.then_some(()).ok_or_else(unknown)
+        is_published.ok_or_else(unknown)
     }
 
     /// Refuses a ban of a stream that a pull publishes: it would refuse nobody.

@@ -12,7 +12,16 @@ use crate::time::MediaTime;
 /// The class is determined on entry (`flv::classify`); later code does not open the payload again.
 /// The payload is the message body as it was published and is never rewritten (a data frame lost
 /// its leading `@setDataFrame` string, and nothing else).
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug(
+    "{:?}/{:?}/{} {} @{} {} B",
+    self.kind,
+    self.class,
+    self.slot.0,
+    self.codec,
+    self.time,
+    self.payload.len()
+)]
 pub struct Frame {
     /// The kind of message that carries it.
     pub kind: Kind,
@@ -34,21 +43,6 @@ impl Frame {
     #[must_use]
     pub fn is_boundary(&self) -> bool {
         self.class == Class::Cut && self.slot != Slot::SHIFT
-    }
-}
-
-impl fmt::Debug for Frame {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{:?}/{:?}/{} {} @{} {} B",
-            self.kind,
-            self.class,
-            self.slot.0,
-            self.codec,
-            self.time,
-            self.payload.len()
-        )
     }
 }
 
@@ -100,7 +94,8 @@ impl Slot {
 }
 
 /// A codec's four characters.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug)]
+#[debug("{self}")]
 pub struct FourCc(pub [u8; 4]);
 
 impl FourCc {
@@ -117,12 +112,6 @@ impl fmt::Display for FourCc {
             write!(f, "{}", byte.escape_ascii())?;
         }
         Ok(())
-    }
-}
-
-impl fmt::Debug for FourCc {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
     }
 }
 

@@ -1,14 +1,13 @@
 //! Keys that are unique in the whole cluster.
 
-use std::fmt;
-
 use crate::name::{AppName, DEFAULT_INSTANCE, InstanceName, NameError, StreamName, VhostName};
 
 const RENDITIONS_VHOST: &str = "_renditions_";
 
 /// An application instance: `chat/room1`. The fields are ordered by how well they distinguish
 /// instances, since maps compare them all the time.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{app}/{instance}")]
 pub struct AppInstance {
     /// The instance.
     pub instance: InstanceName,
@@ -41,18 +40,13 @@ impl AppInstance {
     }
 }
 
-impl fmt::Display for AppInstance {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.app, self.instance)
-    }
-}
-
 /// A stream: `live/_definst_/a`, `live/room1/a`.
 ///
 /// Clients split the path of an address into application and stream name at different places. So
 /// the whole path identifies a stream, and its key has one [form](Self::at_path), wherever the
 /// client split it. `at` is not the instance that the client is connected to.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{at}/{name}")]
 pub struct StreamKey {
     /// The application, and the instance that the path names.
     pub at: AppInstance,
@@ -158,7 +152,7 @@ impl StreamKey {
         }
     }
 
-    /// The key in its one form. Peers of earlier releases split paths where their clients did.
+    /// The key in its one form. Logs from before 0.3.0 have paths that are split where the clients split them.
     #[must_use]
     pub fn canonical(self) -> Self {
         let is_usual = self.at.instance.as_str() == DEFAULT_INSTANCE;
@@ -224,12 +218,6 @@ impl StreamKey {
     #[must_use]
     pub fn is_called(&self, text: &str) -> bool {
         Self::at_path(self.at.vhost.clone(), text).is_ok_and(|key| key == *self)
-    }
-}
-
-impl fmt::Display for StreamKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.at, self.name)
     }
 }
 

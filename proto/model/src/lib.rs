@@ -10,7 +10,7 @@
 //! * [`secret`]: texts that must not be printed, [`Secret`].
 //! * [`time`]: media time, and the single place where the 32-bit wire clock is unwrapped.
 //! * [`trace`]: the contexts of spans.
-//! * [`url`], [`date`] and [`Backoff`]: the one URL parser, calendar and exponential backoff.
+//! * [`url`], [`date`], [`Backoff`] and [`SplitMix`]: the one URL parser, calendar, exponential backoff and seeded generator.
 
 mod backoff;
 pub mod certificate;
@@ -24,6 +24,7 @@ pub mod object;
 pub mod prefetch;
 pub mod recording;
 pub mod secret;
+mod split_mix;
 pub mod time;
 pub mod trace;
 pub mod url;
@@ -36,4 +37,5 @@ pub use name::{AppName, InstanceName, NameError, StreamName, VhostName};
 pub use object::{ObjectKey, ObjectKind, ObjectName, Policy, SlotName, SlotOp, SlotValue, Version};
 pub use recording::RecordMode;
 pub use secret::Secret;
+pub use split_mix::SplitMix;
 pub use time::{MediaTime, Unwrapper};

@@ -4,14 +4,14 @@
 //! become path segments of recordings and log fields, so text that could escape a folder or a log
 //! line is refused here, once.
 
-use std::fmt;
-
 /// Why a name was refused.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NameError {
     /// The name is empty.
+    #[error("the name is empty")]
     Empty,
     /// The name has more bytes than `max`.
+    #[error("the name has {len} bytes, at most {max} are allowed")]
     TooLong {
         /// Bytes the name has.
         len: usize,
@@ -19,25 +19,12 @@ pub enum NameError {
         max: usize,
     },
     /// The name holds a control character, a backslash, or a slash where none may be.
+    #[error("the name holds the character {0:?}")]
     BadCharacter(char),
     /// A path segment is empty, `.` or `..`.
+    #[error("a path segment is empty, '.' or '..'")]
     BadSegment,
 }
-
-impl fmt::Display for NameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("the name is empty"),
-            Self::TooLong { len, max } => {
-                write!(f, "the name has {len} bytes, at most {max} are allowed")
-            }
-            Self::BadCharacter(c) => write!(f, "the name holds the character {c:?}"),
-            Self::BadSegment => f.write_str("a path segment is empty, '.' or '..'"),
-        }
-    }
-}
-
-impl std::error::Error for NameError {}
 
 /// The rule that all names share.
 pub(crate) fn check(text: &str, max: usize, slashes: bool) -> Result<(), NameError> {
@@ -73,7 +60,9 @@ pub(crate) fn check(text: &str, max: usize, slashes: bool) -> Result<(), NameErr
 macro_rules! name_type {
     ($(#[$doc:meta])* $name:ident, max = $max:expr, slashes = $slashes:expr) => {
         $(#[$doc])*
-        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Debug, derive_more::Display)]
+        #[debug("{:?}", self.as_str())]
+        #[display("{}", self.as_str())]
         pub struct $name(smol_str::SmolStr);
 
         impl $name {
@@ -96,17 +85,7 @@ macro_rules! name_type {
             }
         }
 
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.0)
-            }
-        }
 
-        impl fmt::Debug for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                fmt::Debug::fmt(&self.0, f)
-            }
-        }
 
         impl std::str::FromStr for $name {
             type Err = NameError;

@@ -1,7 +1,5 @@
 //! The parts of a remote SharedObject.
 
-use std::fmt;
-
 use bytes::Bytes;
 use smol_str::SmolStr;
 
@@ -19,18 +17,13 @@ pub const MARK: &str = "\u{0}selvage.mark";
 
 /// A SharedObject: `chat/room1/users`. Persistence is not identity: the first creator
 /// fixes the kind.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("{at}/{name}")]
 pub struct ObjectKey {
     /// Its name there; the first field, since it distinguishes most objects when keys are compared.
     pub name: ObjectName,
     /// Its application instance.
     pub at: AppInstance,
-}
-
-impl fmt::Display for ObjectKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.at, self.name)
-    }
 }
 
 /// Whether an object outlives its clients.
@@ -44,18 +37,14 @@ pub enum ObjectKind {
 
 /// An object's version: one for each batch that changed something. The first is 1; a client that
 /// has nothing sends 0.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
 pub struct Version(pub u32);
-
-impl fmt::Display for Version {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
-    }
-}
 
 /// A slot's name: any text that a script can write behind `data.`, so unlike other names
 /// it is only bounded, not checked.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct SlotName(SmolStr);
 
 impl SlotName {
@@ -80,12 +69,6 @@ impl SlotName {
     #[must_use]
     pub fn as_str(&self) -> &str {
         &self.0
-    }
-}
-
-impl fmt::Display for SlotName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 
@@ -185,6 +168,19 @@ pub enum ObjectEvent {
     },
     /// Something failed.
     Status(ObjectStatus),
+}
+
+impl ObjectEvent {
+    /// Bytes of the slot's name and value, or of the message.
+    #[must_use]
+    pub fn content_bytes(&self) -> usize {
+        match self {
+            Self::Change { slot, value } => slot.as_str().len() + value.0.len(),
+            Self::Success { slot } | Self::Remove { slot } => slot.as_str().len(),
+            Self::Send(payload) => payload.len(),
+            Self::UseSuccess | Self::Clear | Self::Sent { .. } | Self::Status(_) => 0,
+        }
+    }
 }
 
 /// Errors about an object. All have the level `error`.

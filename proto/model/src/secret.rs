@@ -22,7 +22,8 @@ pub const REDACTED: &str = "***";
 /// ```compile_fail
 /// let _ = format!("{}", selvage_model::Secret::new("hunter2"));
 /// ```
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug, derive_more::From)]
+#[debug("{REDACTED}")]
 pub struct Secret(String);
 
 impl Secret {
@@ -64,21 +65,9 @@ impl Secret {
     }
 }
 
-impl From<String> for Secret {
-    fn from(secret: String) -> Self {
-        Self(secret)
-    }
-}
-
 impl From<&str> for Secret {
     fn from(secret: &str) -> Self {
         Self::new(secret)
-    }
-}
-
-impl fmt::Debug for Secret {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(REDACTED)
     }
 }
 

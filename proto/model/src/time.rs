@@ -1,12 +1,13 @@
 //! Media time.
 
-use std::fmt;
-
 /// Milliseconds on a stream's own clock, wide enough never to wrap.
 ///
 /// The wire clock has 32 bits and wraps after 49.7 days. [`Unwrapper`] unwraps it once, when a
 /// message enters; `wire()` returns the 32 bits.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display,
+)]
+#[display("{}.{:03}s", _0 / 1000, _0 % 1000)]
 pub struct MediaTime(pub u64);
 
 impl MediaTime {
@@ -18,12 +19,6 @@ impl MediaTime {
     )]
     pub const fn wire(self) -> u32 {
         self.0 as u32
-    }
-}
-
-impl fmt::Display for MediaTime {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:03}s", self.0 / 1000, self.0 % 1000)
     }
 }
 

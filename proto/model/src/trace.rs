@@ -1,9 +1,8 @@
 //! The contexts of spans, as they travel with requests and frames. The crate `node` makes the spans.
 
-use std::fmt;
-
 /// The context of a span: its trace and its own identifier.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, derive_more::Debug)]
+#[debug("{}", self.text())]
 pub struct SpanPlace {
     trace: [u8; 16],
     span: [u8; 8],
@@ -73,12 +72,6 @@ impl SpanPlace {
     #[must_use]
     pub fn trace_id(&self) -> String {
         format!("{:032x}", u128::from_be_bytes(self.trace))
-    }
-}
-
-impl fmt::Debug for SpanPlace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text())
     }
 }
 

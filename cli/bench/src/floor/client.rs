@@ -4,6 +4,7 @@ use std::io::{self, IoSlice, Write as _};
 use std::net::TcpStream;
 use std::time::Instant;
 
+use crate::stream::none_if_full;
 use bytes::BytesMut;
 use model::StreamKey;
 use rtmp::{Carrier, StreamId};
@@ -118,12 +119,5 @@ impl Socket {
             self.rest
                 .extend_from_slice(slice.get(taken..).unwrap_or_default());
         }
-    }
-}
-
-fn none_if_full(written: io::Result<usize>) -> io::Result<usize> {
-    match written {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
-        other => other,
     }
 }

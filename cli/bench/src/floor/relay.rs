@@ -25,10 +25,9 @@ type Players = Rc<RefCell<Vec<Socket>>>;
 
 pub(crate) fn main() -> ExitCode {
     exit::run(LocalSet::new().run_until(async {
-        listen().await.map_err(|source| Failure::Here {
-            what: "cannot listen".to_owned(),
-            source,
-        })
+        listen()
+            .await
+            .map_err(|source| Failure::here("cannot listen", source))
     }))
 }
 

@@ -24,7 +24,7 @@ use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 
 use self::player::Audience;
-use super::{Flags, SEGMENTS, here, publish};
+use super::{Flags, SEGMENTS, publish};
 use crate::fanout::print;
 use crate::peer::{Other, mediamtx_config, this_program};
 use crate::report::{Spread, middle};
@@ -74,8 +74,9 @@ pub(super) async fn run(flags: &Flags) -> Result<(), Failure> {
     for round in 1..=flags.rounds {
         for (case, samples) in &mut rows {
             let sample = measure(flags, *case).await;
-            let sample = sample
-                .map_err(|source| here(&format!("cannot measure {}", case.name()), source))?;
+            let sample = sample.map_err(|source| {
+                Failure::here(format!("cannot measure {}", case.name()), source)
+            })?;
             print(&format!(
                 "  {round} {}: {:.0} CPU µs/part, p99 {:.0} ms\n",
                 case.name(),

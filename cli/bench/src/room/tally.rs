@@ -46,7 +46,8 @@ impl fmt::Display for Histogram {
 }
 
 /// Events, of which only some have a time.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, derive_more::Display)]
+#[display("{} ({} measured)", self.times, self.times.count())]
 pub(super) struct Sample {
     count: u64,
     times: Histogram,
@@ -58,12 +59,6 @@ impl Sample {
         if let Some(time) = time {
             self.times.add(time);
         }
-    }
-}
-
-impl fmt::Display for Sample {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} ({} measured)", self.times, self.times.count())
     }
 }
 

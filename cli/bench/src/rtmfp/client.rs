@@ -309,19 +309,12 @@ impl Client {
                     self.over = Some(format!("{over:?}"));
                 }
                 while let Some(message) = self.flows.poll_message() {
-                    match message.kind {
-                        MessageKind::Audio | MessageKind::Video => self.shared.look_at(&message),
-                        MessageKind::UserControl
-                        | MessageKind::CommandAmf0
-                        | MessageKind::CommandAmf3
-                        | MessageKind::DataAmf0
-                        | MessageKind::DataAmf3
-                        | MessageKind::SharedObjectAmf0
-                        | MessageKind::SharedObjectAmf3 => {
-                            self.session
-                                .handle_message(message)
-                                .map_err(io::Error::other)?;
-                        }
+                    if matches!(message.kind, MessageKind::Audio | MessageKind::Video) {
+                        self.shared.look_at(&message);
+                    } else {
+                        self.session
+                            .handle_message(message)
+                            .map_err(io::Error::other)?;
                     }
                 }
                 self.settle()

@@ -42,10 +42,7 @@ const SESSION_ID: usize = 4;
 const BATCH_MAX: usize = 60 * 1024;
 
 pub(crate) fn main(flags: &Flags) -> ExitCode {
-    exit::report(run(flags).map_err(|source| Failure::Here {
-        what: "the floor cannot send".to_owned(),
-        source,
-    }))
+    exit::report(run(flags).map_err(|source| Failure::here("the floor cannot send", source)))
 }
 
 /// The cipher suite of one player.

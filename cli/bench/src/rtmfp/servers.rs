@@ -3,11 +3,10 @@
 use std::net::SocketAddr;
 
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 
-use super::here;
-use crate::peer::{Peer, this_program};
-use crate::processes::{listening, spawn};
+use crate::peer::Peer;
+use crate::processes;
 use cli_exit::Failure;
 
 /// Running servers. They are killed on drop.
@@ -39,23 +38,11 @@ impl Servers {
 
     /// An origin, an edge for the publisher, and an edge for the players, which is measured.
     pub(super) async fn cluster(shards: u16) -> Result<Self, Failure> {
-        let folder = TempDir::new().map_err(|source| here("cannot make a folder", source))?;
-        let mut command = Command::new(this_program()?);
-        command.args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-        command.arg("--data").arg(folder.path());
-        let mut origin = spawn(command)?;
-        let origins = listening(&mut origin, "grpc").await?.to_string();
-        let edge = async |name: &str| {
-            let mut command = Command::new(this_program()?);
-            command.args(["edge", "--id", name, "--origins", &origins]);
-            command.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-            command.env("SELVAGE_SHARDS", shards.to_string());
-            let mut edge = spawn(command)?;
-            let addr = listening(&mut edge, "rtmfp").await?;
-            Ok::<_, Failure>((addr, edge))
-        };
-        let (publish, input) = edge("edge-in").await?;
-        let (play, output) = edge("edge-out").await?;
+        let folder = processes::folder()?;
+        let (origin, link) = processes::origin(folder.path(), &[]).await?;
+        let variables = [("SELVAGE_SHARDS", &*shards.to_string())];
+        let (input, publish) = processes::edge("edge-in", link, "rtmfp", &variables).await?;
+        let (output, play) = processes::edge("edge-out", link, "rtmfp", &variables).await?;
         Ok(Self {
             publish,
             play,

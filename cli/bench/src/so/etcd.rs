@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 use tonic::transport::{Channel, Endpoint};
 
-use super::{Sample, Window, here};
+use super::{Sample, Window};
 use cli_exit::Failure;
 
 /// How long three members may take to elect a leader and accept a write.
@@ -43,16 +43,16 @@ pub(super) struct Etcd {
 impl Etcd {
     /// Starts three members with their defaults and waits for the first write.
     pub(super) async fn start() -> Result<Self, Failure> {
-        let folder = TempDir::new().map_err(|source| here("cannot make a folder", source))?;
+        let folder = crate::processes::folder()?;
         let mut ports = Vec::new();
         // All listeners are held until the end, so that each port is different.
         let mut held = Vec::new();
         for _ in 0..6 {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-                .map_err(|source| here("no free port", source))?;
+                .map_err(|source| Failure::here("no free port", source))?;
             let addr = listener
                 .local_addr()
-                .map_err(|source| here("no free port", source))?;
+                .map_err(|source| Failure::here("no free port", source))?;
             ports.push(addr.port());
             held.push(listener);
         }
@@ -87,7 +87,7 @@ impl Etcd {
                 .stderr(Stdio::null())
                 .kill_on_drop(true);
             let child = command.spawn().map_err(|source| {
-                here("cannot start etcd (Debian's etcd-server has it)", source)
+                Failure::here("cannot start etcd (Debian's etcd-server has it)", source)
             })?;
             members.push(child);
         }
@@ -118,7 +118,7 @@ impl Etcd {
         };
         tokio::time::timeout(PATIENCE, tried)
             .await
-            .map_err(|_| here("etcd takes no write", std::io::ErrorKind::TimedOut.into()))
+            .map_err(|_| Failure::here("etcd takes no write", std::io::ErrorKind::TimedOut.into()))
     }
 
     /// The processes.

@@ -12,7 +12,7 @@ use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::{Sample, Window, here};
+use super::{Sample, Window};
 use crate::peer::this_program;
 use crate::processes::{listening, spawn};
 use cli_exit::Failure;
@@ -40,16 +40,16 @@ pub(super) struct Fanout {
 impl Selvage {
     /// Starts three origins, with their logs in a folder, and two edges.
     pub(crate) async fn start() -> Result<Self, Failure> {
-        let folder = TempDir::new().map_err(|source| here("cannot make a folder", source))?;
+        let folder = crate::processes::folder()?;
         let mut held = Vec::new();
         let mut origins = Vec::new();
         for _ in 0..3 {
             let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))
-                .map_err(|source| here("no free port", source))?;
+                .map_err(|source| Failure::here("no free port", source))?;
             origins.push(
                 listener
                     .local_addr()
-                    .map_err(|source| here("no free port", source))?
+                    .map_err(|source| Failure::here("no free port", source))?
                     .to_string(),
             );
             held.push(listener);
@@ -110,7 +110,7 @@ impl Selvage {
             }
         };
         timeout(PATIENCE, tried).await.map_err(|_| {
-            here(
+            Failure::here(
                 "the cluster takes no write",
                 std::io::ErrorKind::TimedOut.into(),
             )

@@ -17,6 +17,7 @@ use session::{ClientSession, PublishMode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
+use crate::stream::none_if_full;
 use crate::stream::{Due, Synthetic, Tracks, name};
 use crate::wall_micros;
 use cli_exit::{self as exit, Failure};
@@ -54,9 +55,8 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let mut publishers = Vec::new();
     for index in 0..flags.streams {
         let opened = Publisher::open(flags, index).await;
-        publishers.push(opened.map_err(|source| Failure::Here {
-            what: format!("{} cannot be published", name(index)),
-            source,
+        publishers.push(opened.map_err(|source| {
+            Failure::here(format!("{} cannot be published", name(index)), source)
         })?);
     }
     let mut out = std::io::stdout();
@@ -237,11 +237,4 @@ fn advance(
         }
     }
     Ok(published)
-}
-
-fn none_if_full(done: io::Result<usize>) -> io::Result<usize> {
-    match done {
-        Err(error) if error.kind() == io::ErrorKind::WouldBlock => Ok(0),
-        other => other,
-    }
 }

@@ -7,7 +7,8 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 use crate::peer::{Kind, Peer, this_program};
-use crate::processes::{folder, listening, serve, spawn};
+use crate::processes;
+use crate::processes::{folder, listening, serve};
 use crate::usage;
 use cli_exit::Failure;
 
@@ -128,23 +129,12 @@ impl Servers {
         publish_coalesce: Option<&str>,
     ) -> Result<Self, Failure> {
         let folder = folder()?;
-        let mut command = Command::new(this_program()?);
-        command
-            .args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-            .arg("--data")
-            .arg(folder.path());
-        let mut origin = spawn(command)?;
-        let origins = listening(&mut origin, "grpc").await?.to_string();
+        let (origin, link) = processes::origin(folder.path(), &[]).await?;
+        let play = coalesce.map(|time| ("SELVAGE_PLAY__COALESCE", time));
+        let publish = publish_coalesce.map(|time| ("SELVAGE_PUBLISH__COALESCE", time));
+        let variables: Vec<_> = play.into_iter().chain(publish).collect();
         let edge = async |name: &'static str| {
-            let mut command = Command::new(this_program()?);
-            command
-                .args(["edge", "--id", name, "--origins", &origins])
-                .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"])
-                .env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
-            command.envs(coalesce.map(|it| ("SELVAGE_PLAY__COALESCE", it)));
-            command.envs(publish_coalesce.map(|it| ("SELVAGE_PUBLISH__COALESCE", it)));
-            let mut edge = spawn(command)?;
-            let addr = listening(&mut edge, "rtmp").await?;
+            let (edge, addr) = processes::edge(name, link, "rtmp", &variables).await?;
             Ok::<_, Failure>((addr, Part::ours(name, edge)))
         };
         let (publish, input) = edge("edge-in").await?;

@@ -51,9 +51,7 @@ impl Objects {
             copies: vec![Copy::default(); self.clusters],
             reader: None,
         });
-        (object.kind == kind)
-            .then_some(())
-            .ok_or_else(|| Error::InUse(name.to_string()))
+        (object.kind == kind).ok_or_else(|| Error::InUse(name.to_string()))
     }
 
     pub(super) fn names(&self) -> Vec<(ObjectName, ObjectKind)> {

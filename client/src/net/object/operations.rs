@@ -63,7 +63,7 @@ impl SharedObject {
 
     fn check_support(&self) -> Result<(), Refusal> {
         let has_rooms = room::has_rooms(self.user.handle.welcome.as_deref());
-        has_rooms.then_some(()).ok_or_else(Refusal::unsupported)
+        has_rooms.ok_or_else(Refusal::unsupported)
     }
 
     async fn operate(&self, operation: Operation) -> Result<Outcome, Error> {

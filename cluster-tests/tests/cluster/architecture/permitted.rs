@@ -7,7 +7,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     // Types and codecs.
     ("model", &[]),
     ("amf", &[]),
-    ("rtmp", &[]),
+    ("rtmp", &["model"]),
     ("rtmfp", &["rtmp"]),
     ("rtmpe", &["rtmfp", "rtmp"]),
     ("srt", &["model"]),
@@ -105,7 +105,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("edge", &[
         "access", "api", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",
         "edge-ingest", "edge-jobs", "edge-observe", "edge-runtime", "edge-session", "edge-transport",
-        "fabric", "jobs", "ledger", "model", "node", "node-admin", "node-allocator", "node-reporter",
+        "fabric", "jobs", "ledger", "model", "node", "node-admin", "node-reporter",
         "problems", "relay", "reports", "rtmfp", "session", "settings", "srt",
     ]),
     // The origin.
@@ -134,7 +134,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "reports", "settings",
     ]),
     ("origin", &[
-        "api", "fabric", "flv", "hub", "member", "model", "node", "node-admin", "node-allocator",
+        "api", "fabric", "flv", "hub", "member", "model", "node", "node-admin",
         "origin-apps", "origin-config", "origin-operators", "origin-raft", "origin-recorder",
         "origin-service", "problems", "reports", "script",
     ]),

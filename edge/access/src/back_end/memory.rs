@@ -1,7 +1,6 @@
 //! Answers about viewers that count for others with the same link.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,6 +14,8 @@ use super::Said;
 pub(super) type Subject = ([u8; 32], bool);
 
 /// Remembers a yes for some time. Others who ask meanwhile get the same answer, whatever it is.
+#[derive(derive_more::Debug)]
+#[debug("{} links", self.known().entries.len())]
 pub(super) struct Memory {
     lasts: Duration,
     known: Mutex<Known>,
@@ -95,12 +96,6 @@ impl Memory {
 
     fn known(&self) -> MutexGuard<'_, Known> {
         self.known.lock()
-    }
-}
-
-impl fmt::Debug for Memory {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} links", self.known().entries.len())
     }
 }
 

@@ -1,7 +1,6 @@
 //! Segments of recordings in memory. One that a viewer uses has a permit. A small cache keeps others for the next viewer.
 
 use std::collections::HashMap;
-use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -40,18 +39,11 @@ pub struct InUse {
 }
 
 /// The frames of a segment, with the permit for their memory. Whoever keeps a slice of the frames must keep the permit.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Deref)]
 pub struct Loaded {
+    #[deref(forward)]
     pub content: Arc<Content>,
     pub permit: Arc<InUse>,
-}
-
-impl Deref for Loaded {
-    type Target = Content;
-
-    fn deref(&self) -> &Content {
-        &self.content
-    }
 }
 
 impl Weighter<Place, Kept> for Bytes {

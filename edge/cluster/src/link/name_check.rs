@@ -7,7 +7,6 @@
 //! The answers also say how many origins are absent, so that the edge does not have to find that out by timeouts.
 
 use std::collections::BTreeSet;
-use std::future::Future;
 use std::time::Duration;
 
 use fabric::limits::PEERS_SILENCE;

@@ -12,9 +12,9 @@ use node::failure::Failure;
 use node::link::{Address, Backoff, Reconnect, Settings};
 use node::origins::OriginList;
 use node::resolve::Addresses;
+use node::task::Owned;
 use relay::route::preference;
 use tokio::sync::{mpsc, oneshot, watch};
-use tokio::task::JoinHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Instrument as _, Level, info, info_span};
 
@@ -65,7 +65,7 @@ pub(super) struct Attach {
     addresses: watch::Receiver<Addresses>,
     events: mpsc::Receiver<Event>,
     current: Option<Attachment>,
-    task: JoinHandle<()>,
+    _task: Owned<()>,
 }
 
 /// An event of the connection. Those of a former one come before [`Event::Open`].
@@ -89,12 +89,6 @@ struct Stream {
     incoming: tonic::Streaming<v1::ToReplica>,
 }
 
-impl Drop for Attach {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
-}
-
 impl Attach {
     /// Attaches to one of the addresses. Must be called within a tokio runtime.
     pub(super) fn new(setup: LinkSetup, addresses: watch::Receiver<Addresses>) -> Self {
@@ -104,7 +98,7 @@ impl Attach {
             addresses,
             events,
             current: None,
-            task,
+            _task: Owned::new(task),
         }
     }
 

@@ -4,9 +4,9 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
-use flv::{Tracks, slot_of};
+use flv::Tracks;
 use media::{Backlog, Marks, Read, View};
-use model::{Frame, Kind, MediaTime, Position, Slot};
+use model::{Frame, Kind, MediaTime, Position};
 use rtmp::{MessageKind, StreamId};
 
 use edge_transport::{PageFile, Pages};
@@ -14,14 +14,12 @@ use edge_transport::{PageFile, Pages};
 /// The time at which a player gets a frame. `onMetaData` always comes at 0: at any other time, players
 /// built on FFmpeg take it for subtitles.
 pub(super) fn shown_at(frame: &Frame, time: MediaTime) -> MediaTime {
-    if frame.kind == Kind::Data && frame.slot == METADATA {
+    if frame.kind == Kind::Data && frame.slot == flv::METADATA_SLOT {
         MediaTime(0)
     } else {
         time
     }
 }
-
-const METADATA: Slot = slot_of(b"onMetaData");
 
 /// The RTMP message for a kind of frame.
 pub(super) const fn message_kind(kind: Kind) -> MessageKind {
@@ -338,7 +336,7 @@ mod tests {
         let frame = Frame {
             kind: Kind::Video,
             class: Class::Key,
-            slot: Slot(0),
+            slot: model::Slot(0),
             codec: FourCc::NONE,
             time: MediaTime(0),
             payload: Bytes::from(vec![7; 300]),

@@ -154,9 +154,7 @@ impl Recorded {
 
     /// Another recording of the same content follows with its next segment, which begins with a key frame (`play2`).
     pub fn switch_to(&mut self, grant: Grant<Play>, found: Found) {
-        if self.queue.front().is_some_and(|next| next.is_transition) {
-            self.queue.pop_front();
-        }
+        self.queue.pop_front_if(|next| next.is_transition);
         let sent = self.player.sent_ms();
         let mut later = found
             .timeline

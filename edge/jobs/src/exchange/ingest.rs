@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use client::{
-    Arrival, Error, Message, MessageKind, NetStream, NetStreamEvents, PlayRequest, StreamEvent,
-};
+use client::{Arrival, Error, Message, NetStream, NetStreamEvents, PlayRequest, StreamEvent};
 use jobs::Retries;
 use jobs::limits::GRANTED_WITHIN;
 use jobs::wire::State;
-use model::{Kind, MediaTime, Unwrapper};
+use model::{MediaTime, Unwrapper};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tracing::debug;
 
@@ -236,18 +234,9 @@ impl<'a> Published<'a> {
         if let Some(due) = due {
             sleep_until(due).await;
         }
-        let kind = match message.kind {
-            MessageKind::Audio => Kind::Audio,
-            MessageKind::Video => Kind::Video,
-            MessageKind::DataAmf0 | MessageKind::DataAmf3 => Kind::Data,
-            MessageKind::UserControl
-            | MessageKind::CommandAmf0
-            | MessageKind::CommandAmf3
-            | MessageKind::SharedObjectAmf0
-            | MessageKind::SharedObjectAmf3 => {
-                debug!(kind = ?message.kind, "a message of a group is no media, and is left out");
-                return Ok(());
-            }
+        let Some(kind) = message.kind.frame() else {
+            debug!(kind = ?message.kind, "a message of a group is no media, and is left out");
+            return Ok(());
         };
         self.job.count(message.payload.len());
         match flv::frame(kind, self.times.unwrap(message.time), message.payload) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::{Message, MessageKind};
-use model::{Class, Kind, MediaTime, Slot};
+use model::{Class, MediaTime, Slot};
 use tokio::time::Instant;
 
 use edge_egress::Next;
@@ -252,16 +252,7 @@ impl Splice {
 }
 
 fn classify(message: &Message) -> Option<(Class, Slot)> {
-    let kind = match message.kind {
-        MessageKind::Audio => Kind::Audio,
-        MessageKind::Video => Kind::Video,
-        MessageKind::DataAmf0 | MessageKind::DataAmf3 => Kind::Data,
-        MessageKind::UserControl
-        | MessageKind::SharedObjectAmf3
-        | MessageKind::CommandAmf3
-        | MessageKind::SharedObjectAmf0
-        | MessageKind::CommandAmf0 => return None,
-    };
+    let kind = message.kind.frame()?;
     let frame = flv::frame(kind, MediaTime(0), message.payload.clone()).ok()??;
     Some((frame.class, frame.slot))
 }
@@ -322,7 +313,7 @@ mod tests {
             let (class, slot) = classify(&message).unwrap();
             let time = MediaTime((message.time + ahead).into());
             let frame = Frame {
-                kind: Kind::Data,
+                kind: model::Kind::Data,
                 class,
                 slot,
                 codec: FourCc::NONE,
@@ -404,7 +395,7 @@ mod tests {
         let mut shown = Shown::default();
         let time = MediaTime(400);
         let frame = Frame {
-            kind: Kind::Audio,
+            kind: model::Kind::Audio,
             class: Class::Audio,
             slot: Slot(0),
             codec: FourCc::NONE,

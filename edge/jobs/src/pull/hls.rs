@@ -24,7 +24,7 @@ use self::http::Http;
 use super::Frames;
 use crate::job::Job;
 use crate::permits::BufferPermit;
-use edge_runtime::timer::sleep_until;
+use node::clock::sleep_until;
 
 /// How far the worker has published each source. It outlasts jobs, since each viewer of a pull on demand may start a new one.
 pub struct Cursors(Cache<u64, Cursor>, RandomState);
@@ -112,7 +112,7 @@ impl Reader<'_> {
                     Some((id, result)) = self.requests.next() => {
                         self.source.handle(id, result, Instant::now());
                     }
-                    () = sleep_until(until.map(Into::into)) => {}
+                    () = sleep_until(until) => {}
                 },
             }
         }

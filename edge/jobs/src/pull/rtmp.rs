@@ -1,6 +1,6 @@
 //! Plays a stream of another RTMP server.
 
-use client::{Item, MessageKind, Options, PlayRequest, PlayStart, Player};
+use client::{Item, Options, PlayRequest, PlayStart, Player};
 use futures_util::stream;
 use jobs::endpoint::Endpoint;
 use jobs::wire::Failure;
@@ -55,7 +55,7 @@ impl Reader<'_> {
                 Ok(Item::Status(_) | Item::Ended(_)) => return Ok(None),
                 Err(error) => return Err(remote::failure(&error, endpoint, !self.has_begun)),
             };
-            let (Some(kind), payload) = (kind_of(message.kind), message.payload) else {
+            let (Some(kind), payload) = (message.kind.frame(), message.payload) else {
                 continue;
             };
             // These messages are meant for this connection, not for viewers.
@@ -80,18 +80,5 @@ impl Reader<'_> {
                 return Ok(Some(frame));
             }
         }
-    }
-}
-
-const fn kind_of(kind: MessageKind) -> Option<Kind> {
-    match kind {
-        MessageKind::Audio => Some(Kind::Audio),
-        MessageKind::Video => Some(Kind::Video),
-        MessageKind::DataAmf0 | MessageKind::DataAmf3 => Some(Kind::Data),
-        MessageKind::UserControl
-        | MessageKind::CommandAmf0
-        | MessageKind::CommandAmf3
-        | MessageKind::SharedObjectAmf0
-        | MessageKind::SharedObjectAmf3 => None,
     }
 }

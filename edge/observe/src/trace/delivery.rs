@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 
 /// A span that travels with a delivery to the shards, ends when the last of them is done, and says
 /// how many clients were reached.
+#[derive(derive_more::Debug)]
+#[debug("DeliverySpan")]
 pub struct DeliverySpan {
     phase: Mutex<Phase>,
     clients: AtomicU64,
@@ -44,11 +46,5 @@ impl Drop for DeliverySpan {
         if bytes > 0 {
             phase.count("selvage.bytes", bytes);
         }
-    }
-}
-
-impl std::fmt::Debug for DeliverySpan {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("DeliverySpan")
     }
 }

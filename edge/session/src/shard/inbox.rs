@@ -19,24 +19,32 @@ use edge_transport::accept::Worker;
 use edge_transport::rtmfp::ForwardedDatagram;
 
 /// An event for a shard.
+#[derive(derive_more::From)]
 pub enum ToShard {
     /// A client has connected.
+    #[from]
     Accepted(Box<Accepted>),
     /// An offer of WHIP or WHEP.
     Offer(Box<edge_access::offers::Arrival>),
     /// A stream that viewers watch.
+    #[from]
     Stream(viewers::Event),
     /// A publish of a client.
     Publish(PublicationId, PublishEvent),
     /// Shared objects.
+    #[from]
     Object(replica::ClientEvent),
     /// The script of an application.
+    #[from]
     Application(apps::ClientEvent),
     /// An introduction for the RTMFP listener to send.
+    #[from]
     Introduce(Introduce),
     /// A datagram for the RTMFP listener.
+    #[from]
     Datagram(ForwardedDatagram),
     /// A question about the shard.
+    #[from]
     Query(Query),
     /// The edge drains: ask clients that can to connect elsewhere, all of them within this time.
     Drain(Duration),
@@ -54,51 +62,9 @@ impl std::fmt::Debug for ToShard {
     }
 }
 
-impl From<Box<Accepted>> for ToShard {
-    fn from(accepted: Box<Accepted>) -> Self {
-        Self::Accepted(accepted)
-    }
-}
-
-impl From<viewers::Event> for ToShard {
-    fn from(event: viewers::Event) -> Self {
-        Self::Stream(event)
-    }
-}
-
 impl From<(PublicationId, PublishEvent)> for ToShard {
     fn from((publication, event): (PublicationId, PublishEvent)) -> Self {
         Self::Publish(publication, event)
-    }
-}
-
-impl From<replica::ClientEvent> for ToShard {
-    fn from(event: replica::ClientEvent) -> Self {
-        Self::Object(event)
-    }
-}
-
-impl From<apps::ClientEvent> for ToShard {
-    fn from(event: apps::ClientEvent) -> Self {
-        Self::Application(event)
-    }
-}
-
-impl From<Introduce> for ToShard {
-    fn from(introduction: Introduce) -> Self {
-        Self::Introduce(introduction)
-    }
-}
-
-impl From<ForwardedDatagram> for ToShard {
-    fn from(datagram: ForwardedDatagram) -> Self {
-        Self::Datagram(datagram)
-    }
-}
-
-impl From<Query> for ToShard {
-    fn from(query: Query) -> Self {
-        Self::Query(query)
     }
 }
 

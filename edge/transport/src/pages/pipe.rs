@@ -160,10 +160,7 @@ mod system {
 
     /// Fails unless a call has moved `len` bytes. The error is never `WouldBlock`, which callers take for a full socket.
     fn complete(moved: rustix::io::Result<usize>, len: usize) -> io::Result<()> {
-        match moved.map_err(io::Error::other)? == len {
-            true => Ok(()),
-            false => Err(io::ErrorKind::WriteZero.into()),
-        }
+        (moved.map_err(io::Error::other)? == len).ok_or_else(|| io::ErrorKind::WriteZero.into())
     }
 }
 

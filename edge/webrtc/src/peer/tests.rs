@@ -9,6 +9,7 @@ use proptest::test_runner::RngSeed;
 use str0m::ice::{StunMessage, TransId};
 
 use super::*;
+use crate::Call;
 use crate::crypto::PROVIDER;
 use crate::{Role, stun};
 

@@ -179,13 +179,13 @@ async fn an_unlisted_address_keeps_its_connection_and_is_connected_again_when_it
     let (start, mut connections) = starter();
     links.update(&start);
     let (host, first) = connections.recv().await.unwrap();
-    assert_eq!((host.as_str(), links.len()), ("a", 1));
+    assert_eq!((host.as_str(), links.count()), ("a", 1));
 
     sender.send_replace(list(&["b"]));
     links.changed().await;
     links.update(&start);
     let (host, _second) = connections.recv().await.unwrap();
-    assert_eq!((host.as_str(), links.len()), ("b", 2));
+    assert_eq!((host.as_str(), links.count()), ("b", 2));
     assert!(!first.is_closed(), "a link that works stays");
 
     // Its task ends, and the address is listed again before the end was noticed.
@@ -194,7 +194,7 @@ async fn an_unlisted_address_keeps_its_connection_and_is_connected_again_when_it
     sender.send_replace(list(&["a", "b"]));
     links.update(&start);
     let (host, _third) = connections.recv().await.unwrap();
-    assert_eq!((host.as_str(), links.len()), ("a", 2));
+    assert_eq!((host.as_str(), links.count()), ("a", 2));
 }
 
 #[tokio::test(start_paused = true)]

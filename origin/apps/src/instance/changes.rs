@@ -1,7 +1,7 @@
 //! Changes of shared objects, as scripts learn them.
 
 use amf::Value;
-use model::object::{ObjectEvent, ObjectStatus, ObjectUpdate};
+use model::object::{ObjectEvent, ObjectUpdate};
 use script::ObjectChange;
 
 use crate::host::read;
@@ -33,21 +33,12 @@ pub(super) fn changes(update: &ObjectUpdate, is_answer: bool) -> Vec<ObjectChang
                 }
             }
             ObjectEvent::Status(status) => {
-                changes.push(ObjectChange::Status(code(*status).to_owned()));
+                changes.push(ObjectChange::Status(
+                    session::object::status::code(*status).to_owned(),
+                ));
             }
             ObjectEvent::UseSuccess | ObjectEvent::Sent { .. } => {}
         }
     }
     changes
-}
-
-const fn code(status: ObjectStatus) -> &'static str {
-    match status {
-        ObjectStatus::BadPersistence => "SharedObject.BadPersistence",
-        ObjectStatus::NoReadAccess => "SharedObject.NoReadAccess",
-        ObjectStatus::NoWriteAccess => "SharedObject.NoWriteAccess",
-        ObjectStatus::CreationFailed => "SharedObject.ObjectCreationFailed",
-        ObjectStatus::Unavailable => "SharedObject.Unavailable",
-        ObjectStatus::Undecided => "SharedObject.Undecided",
-    }
 }

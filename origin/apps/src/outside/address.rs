@@ -105,10 +105,8 @@ impl Allowed {
             return Err("the host name is invalid".to_owned());
         }
         let host = host.to_ascii_lowercase();
-        match self.0.iter().any(|entry| matches(entry, &host, port)) {
-            true => Ok(()),
-            false => Err(format!("apps.connect does not list {host}, port {port}")),
-        }
+        (self.0.iter().any(|entry| matches(entry, &host, port)))
+            .ok_or_else(|| format!("apps.connect does not list {host}, port {port}"))
     }
 }
 

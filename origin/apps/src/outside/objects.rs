@@ -68,10 +68,10 @@ impl Objects {
         if let Some(strategy) = told.strategy {
             group.set_replication_strategy(strategy).await?;
         }
-        for objects in told.have.iter() {
+        for objects in told.have.iter().cloned() {
             group.add_have_objects(objects).await?;
         }
-        for objects in told.want.iter() {
+        for objects in told.want.iter().cloned() {
             group.add_want_objects(objects).await?;
         }
         Ok(())

@@ -17,7 +17,7 @@ impl Recordings {
                 .iter()
                 .chain(it.frames.iter().map(|it| &it.frame))
         });
-        let slot = flv::slot_of(b"onMetaData");
+        let slot = flv::METADATA_SLOT;
         let mut found = frames.filter(|it| it.kind == Kind::Data && it.slot == slot);
         let payload = found.next().map_or(&[][..], |it| &it.payload);
         let message = recording::metadata_with_duration(payload, timeline.duration_ms())?;

@@ -4,7 +4,6 @@
 //! distinguish a founder that has lost its disk from a new one.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use fabric::v1::ClusterStatus;
 use member::about;
@@ -45,20 +44,14 @@ pub(super) enum Step<'a> {
 }
 
 /// Why there is no cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub(super) enum Why {
     /// It may resolve itself.
+    #[display("{_0}")]
     NotYet(String),
     /// An origin is configured wrongly.
+    #[display("{_0}")]
     Never(String),
-}
-
-impl fmt::Display for Why {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotYet(why) | Self::Never(why) => f.write_str(why),
-        }
-    }
 }
 
 /// The founders, as reported to other origins.

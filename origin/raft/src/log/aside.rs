@@ -52,7 +52,7 @@ fn go_on(disk: &mut dyn Disk, mark: &str) -> Result<(), Error> {
         .map_err(failed)
 }
 
-fn names(disk: &dyn Disk) -> Result<Vec<String>, Error> {
+pub(super) fn names(disk: &dyn Disk) -> Result<Vec<String>, Error> {
     disk.names()
         .map_err(|source| Error::io("list", "the folder", source))
 }

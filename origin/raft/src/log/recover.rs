@@ -13,6 +13,7 @@ use bytes::Bytes;
 use member::limits::TAIL_BYTES;
 
 use super::aside;
+use super::aside::names;
 use super::disk::{Disk, DiskFile, write_all};
 use super::frame::{self, BadHead, HEAD_BYTES, Read, Record, SegmentId};
 use super::snapshot;
@@ -121,11 +122,6 @@ fn rewrite(file: &mut dyn DiskFile, frame: &[u8], len: u64, is_torn: bool) -> st
     file.seek(len - frame.len() as u64)?;
     write_all(file, frame)?;
     file.sync()
-}
-
-fn names(disk: &dyn Disk) -> Result<Vec<String>, Error> {
-    disk.names()
-        .map_err(|source| Error::io("list", "the folder", source))
 }
 
 /// Removes incomplete files, which may be as large as a snapshot. Returns the names of the others.

@@ -77,12 +77,7 @@ pub(super) async fn serve(
             return socket.shutdown().await;
         }
         let due = client.session.deadline().map(tokio::time::Instant::from);
-        let timeout = async {
-            match due {
-                Some(due) => tokio::time::sleep_until(due).await,
-                None => std::future::pending().await,
-            }
-        };
+        let timeout = async { node::clock::sleep_until(due).await };
         input.reserve(READ);
         tokio::select! {
             read = socket.read_buf(&mut input) => {

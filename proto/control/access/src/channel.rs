@@ -1,7 +1,6 @@
 //! Channels, as far as access is concerned: their names, and [which channel](owner) a stream belongs to.
 
 use std::borrow::Borrow;
-use std::fmt;
 use std::str::FromStr;
 
 use model::{InstanceName, StreamKey, VhostName};
@@ -15,7 +14,7 @@ const APP: &str = "live";
 const NAME_MAX: usize = 40;
 
 /// The name of a channel. Its stream is `live/NAME`.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
 pub struct ChannelName(String);
 
 /// Who may watch a channel.
@@ -129,12 +128,6 @@ impl FromStr for ChannelName {
         is_name(text).then(|| Self(text.to_owned())).ok_or(
             "expected a name such as main: up to 40 of a-z, A-Z, 0-9, - and _, with a letter or digit first",
         )
-    }
-}
-
-impl fmt::Display for ChannelName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -1,19 +1,12 @@
 //! Who may delete recordings.
 
-use std::fmt;
-
 use crate::{Client, Policy, Refused};
 
 /// To delete a recording. This is no [`Verb`](crate::Verb): keys that operators issue do not allow it, and back ends are
 /// not asked about it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("delete")]
 pub struct Deletion;
-
-impl fmt::Display for Deletion {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("delete")
-    }
-}
 
 impl Policy {
     /// Decides whether a client may delete the recording of the stream at `path`. Nobody may without a rule or a token
@@ -29,9 +22,7 @@ impl Policy {
             let mut tokens = client.tokens.iter();
             let is_granted = tokens.any(|it| it.deletes && it.is_about(path, client.now));
             let fault = crate::TokenFault::of(&client.tokens, path, client.now, |it| it.deletes);
-            is_granted
-                .then_some(())
-                .ok_or(Refused::Token(Deletion, fault))
+            is_granted.ok_or(Refused::Token(Deletion, fault))
         });
         let mut refused = Refused::Name(Deletion);
         for answer in by_rules.chain(by_token) {

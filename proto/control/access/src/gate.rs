@@ -219,12 +219,6 @@ impl Gate {
 
     // ----- what operators and the cluster decide
 
-    /// The rules in force.
-    #[must_use]
-    pub const fn policy(&self) -> &Arc<Policy> {
-        &self.policy
-    }
-
     /// Puts other rules in force.
     pub fn set_policy(&mut self, policy: Arc<Policy>) {
         self.policy = policy;

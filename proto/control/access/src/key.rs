@@ -1,11 +1,10 @@
 //! Secrets that clients present.
 
-use std::fmt;
-
 use model::Secret;
 
 /// A secret. It is never printed.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Debug)]
+#[debug("{:?}", _0)]
 pub struct Key(Secret);
 
 impl Key {
@@ -36,12 +35,6 @@ impl Key {
     #[must_use]
     pub fn is(&self, presented: &str) -> bool {
         !self.is_empty() && self.0.is(presented.as_bytes())
-    }
-}
-
-impl fmt::Debug for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

@@ -1,6 +1,5 @@
 //! Ranges of addresses.
 
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
@@ -10,7 +9,7 @@ use ipnet::IpNet;
 ///
 /// An IPv4-mapped IPv6 address counts as its IPv4 address. Host bits are kept: `10.1.2.3/8` has the same addresses as
 /// `10.0.0.0/8`, but is printed as it was written, and the two are not equal.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub struct Network(IpNet);
 
 /// The length of `::ffff:0:0/96`, the prefix of IPv4-mapped addresses.
@@ -62,12 +61,6 @@ impl FromStr for Network {
         IpNet::new(ip.to_canonical(), bits)
             .map(Self)
             .map_err(|_| ())
-    }
-}
-
-impl fmt::Display for Network {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(&self.0, f)
     }
 }
 

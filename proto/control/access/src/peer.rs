@@ -104,7 +104,7 @@ impl Forwarding<'_> {
 /// `192.0.2.7`, `192.0.2.7:4711`, `2001:db8::1`, `[2001:db8::1]` or `[2001:db8::1]:4711`.
 fn hop(text: &str) -> Option<SocketAddr> {
     let text = text.trim().trim_matches('"');
-    let bare = text.strip_prefix('[').and_then(|it| it.strip_suffix(']'));
+    let bare = text.strip_circumfix('[', ']');
     let without_port = bare
         .unwrap_or(text)
         .parse()

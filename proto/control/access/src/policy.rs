@@ -9,23 +9,31 @@ use crate::pattern::is_within;
 use crate::{Key, Network, Page, Pattern, Token, TokenFault};
 
 /// What a client wants to do.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Verb {
     /// Publish a stream.
+    #[display("publish")]
     Publish,
     /// Play a stream.
+    #[display("play")]
     Play,
     /// Use a shared object.
+    #[display("read")]
     Read,
     /// Change a shared object, or send a message to its users.
+    #[display("write")]
     Write,
     /// Connect to other clients directly, over RTMFP.
+    #[display("connect to other clients")]
     Peer,
     /// Add to a number in a shared object.
+    #[display("increment")]
     Increment,
     /// Add to a list in a shared object.
+    #[display("append")]
     Append,
     /// Have a presence slot in a shared object.
+    #[display("be present")]
     Presence,
 }
 
@@ -546,21 +554,6 @@ impl<V> Refused<V> {
             Self::Token(..) => 6,
             Self::WrongKey(_) => 7,
         }
-    }
-}
-
-impl fmt::Display for Verb {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Publish => "publish",
-            Self::Play => "play",
-            Self::Read => "read",
-            Self::Write => "write",
-            Self::Peer => "connect to other clients",
-            Self::Increment => "increment",
-            Self::Append => "append",
-            Self::Presence => "be present",
-        })
     }
 }
 

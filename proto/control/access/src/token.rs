@@ -1,6 +1,5 @@
 //! What a token allows.
 
-use std::fmt;
 use std::time::Duration;
 
 use crate::operations::OPERATIONS;
@@ -10,7 +9,8 @@ use crate::{AtOnce, Pattern, Verb};
 pub const MEMBER_PREFIX: &str = "sub=";
 
 /// What a token allows the client that presents it.
-#[derive(Clone, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq, derive_more::Debug)]
+#[debug("Token(may: {may:?}, on: {on:?}, deletes: {deletes})")]
 pub struct Token {
     /// What it allows.
     pub may: Vec<Verb>,
@@ -93,15 +93,6 @@ impl TokenFault {
             Self::Expired => "this one has expired",
             Self::Banned => "this one is for a member who is banned",
         }
-    }
-}
-
-impl fmt::Debug for Token {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = f.debug_struct("Token");
-        shown.field("may", &self.may).field("on", &self.on);
-        shown.field("deletes", &self.deletes);
-        shown.finish_non_exhaustive()
     }
 }
 

@@ -11,8 +11,6 @@ pub(crate) mod rules;
 #[cfg(test)]
 mod tests;
 
-use std::fmt;
-
 use access::channel::ChannelName;
 use jobs::Definition;
 use model::{StreamKey, VhostName};
@@ -146,18 +144,13 @@ pub enum Whom {
 }
 
 /// A publish or a play at an edge.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{edge}:{number}")]
 pub struct ClientId {
     /// The name of the edge.
     pub edge: String,
     /// Unique at that edge.
     pub number: u64,
-}
-
-impl fmt::Display for ClientId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.edge, self.number)
-    }
 }
 
 impl ClientId {

@@ -1,7 +1,6 @@
 //! Fields whose value is one of a few words.
 
 use std::borrow::Cow;
-use std::fmt;
 use std::marker::PhantomData;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -16,6 +15,8 @@ pub trait Words: Copy + 'static {
 }
 
 /// A word of `E` in a response. A later release may send other words, which are kept as they are.
+#[derive(derive_more::Debug)]
+#[debug("{:?}", _0)]
 pub struct Word<E>(Cow<'static, str>, PhantomData<E>);
 
 /// Declares an enum that implements [`Words`], or implements it for an enum of another crate.
@@ -85,12 +86,6 @@ impl<E> Clone for Word<E> {
 impl<E> Default for Word<E> {
     fn default() -> Self {
         Self(Cow::default(), PhantomData)
-    }
-}
-
-impl<E> fmt::Debug for Word<E> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

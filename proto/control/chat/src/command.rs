@@ -1,7 +1,5 @@
 //! What writers and moderators send, and why it may be refused.
 
-use std::fmt;
-
 use serde::Deserialize;
 
 /// The body of a request: one JSON object.
@@ -56,27 +54,37 @@ pub enum Command {
 }
 
 /// Why a command is not carried out.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Refusal {
     /// The request is malformed, or a text is empty or too long.
+    #[display("{_0}")]
     Invalid(String),
     /// The channel has no open chat.
+    #[display("the chat is open only during a broadcast")]
     Closed,
     /// The poll has ended.
+    #[display("this poll has ended")]
     PollClosed,
     /// Only viewers with a link or a token may write.
+    #[display("only viewers with a link or a token may write and vote")]
     NotInvited,
     /// Only moderators may do this.
+    #[display("only moderators may do this")]
     NotModerator,
     /// The writer is muted for so many more seconds.
+    #[display("a moderator has muted you for {_0} more seconds")]
     Muted(u64),
     /// The writer is banned.
+    #[display("a moderator has banned you from this chat")]
     Banned,
     /// A rate or the slow mode demands a pause of so many seconds.
+    #[display("wait {_0} s, and try again")]
     TooFast(u64),
     /// A limit is reached. The text names the limit.
+    #[display("{_0}")]
     Full(String),
     /// The cluster has not decided in time. The command may still be applied.
+    #[display("the server has not confirmed this in time")]
     Unavailable,
 }
 
@@ -184,25 +192,5 @@ impl Refusal {
             return Some(*seconds);
         }
         None
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Invalid(why) | Self::Full(why) => f.write_str(why),
-            Self::Closed => f.write_str("the chat is open only during a broadcast"),
-            Self::PollClosed => f.write_str("this poll has ended"),
-            Self::NotInvited => {
-                f.write_str("only viewers with a link or a token may write and vote")
-            }
-            Self::NotModerator => f.write_str("only moderators may do this"),
-            Self::Muted(seconds) => {
-                write!(f, "a moderator has muted you for {seconds} more seconds")
-            }
-            Self::Banned => f.write_str("a moderator has banned you from this chat"),
-            Self::TooFast(seconds) => write!(f, "wait {seconds} s, and try again"),
-            Self::Unavailable => f.write_str("the server has not confirmed this in time"),
-        }
     }
 }

@@ -192,7 +192,7 @@ impl Room {
             && pacing.writers.take(writer.id, uptime)
             && pacing.lines.take((), uptime);
         pacing.counted += usize::from(is_allowed);
-        is_allowed.then_some(()).ok_or(Refusal::TooFast(1))
+        is_allowed.ok_or(Refusal::TooFast(1))
     }
 
     fn trim(&self) -> Vec<Action> {

@@ -6,8 +6,6 @@
 
 mod rtmp;
 
-use std::fmt;
-
 use model::secret::Redactor;
 use model::{Secret, StreamKey, url};
 use serde::{Deserialize, Serialize};
@@ -41,7 +39,9 @@ const SCHEMES: [(Scheme, &str, u16); 7] = [
 ];
 
 /// A URL. `Display` and `Debug` show only scheme, host and port.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, derive_more::Display, derive_more::Debug)]
+#[display("{}://{}", self.scheme.entry().0, self.authority())]
+#[debug("{self}")]
 pub struct Endpoint {
     /// Its protocol.
     pub scheme: Scheme,
@@ -56,7 +56,8 @@ pub struct Endpoint {
 }
 
 /// A host and a port.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
+#[display("{}:{}", self.bracketed(), self.port)]
 pub struct Host {
     /// In lower case; an IPv6 address has no brackets.
     pub name: String,
@@ -375,22 +376,4 @@ fn fill(template: &str, stream: &StreamKey, in_path: fn(&str) -> String) -> Stri
 /// RTMP servers do not decode names, so only what would begin a query or a fragment is escaped.
 fn as_rtmp_name(name: &str) -> String {
     name.replace('?', "%3F").replace('#', "%23")
-}
-
-impl fmt::Display for Host {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.bracketed(), self.port)
-    }
-}
-
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}://{}", self.scheme.entry().0, self.authority())
-    }
-}
-
-impl fmt::Debug for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
 }

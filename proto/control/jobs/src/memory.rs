@@ -13,8 +13,6 @@
 //! Video with many reference frames or more than 8 bits takes more. So a child's permit grows with its measured memory, and the
 //! kernel enforces a [ceiling](Price::ceiling) between two measurements.
 
-use std::fmt;
-
 use crate::ladder::Rung;
 use crate::wire::Failure;
 
@@ -40,7 +38,8 @@ const LARGEST: Size = Size(8_192, 4_352);
 const SMALLEST: Size = Size(1_280, 720);
 
 /// Width and height of video frames.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{_0}x{_1}")]
 pub struct Size(pub u16, pub u16);
 
 /// The memory of one child process, in bytes.
@@ -83,12 +82,6 @@ impl Size {
     #[must_use]
     pub fn pixels(self) -> u64 {
         u64::from(self.0).next_multiple_of(64) * u64::from(self.1).next_multiple_of(64)
-    }
-}
-
-impl fmt::Display for Size {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}x{}", self.0, self.1)
     }
 }
 

@@ -93,8 +93,6 @@ const GAP_MS: u64 = 15_000;
 /// How long a push waits for a key frame when it changes its connection. Video with intra-refresh has none.
 pub const KEY_WAIT_MS: u64 = 10_000;
 
-const METADATA: Slot = flv::slot_of(b"onMetaData");
-
 impl Feed {
     /// `adds_silence` is false if the destination gets only the frames of the stream.
     #[must_use]
@@ -253,7 +251,7 @@ impl Feed {
     /// How long video goes on alone before a stream counts as one without audio.
     fn first_audio_wait(&self) -> u64 {
         let mut configs = self.configs.frames().iter();
-        match configs.find(|it| (it.kind, it.slot) == (Kind::Data, METADATA)) {
+        match configs.find(|it| (it.kind, it.slot) == (Kind::Data, flv::METADATA_SLOT)) {
             Some(metadata) if with_audio(metadata).is_some() => 0,
             Some(_) => ANNOUNCED_AUDIO_MS,
             None => FIRST_AUDIO_MS,
@@ -363,7 +361,7 @@ const fn invented(class: Class) -> Frame {
 
 /// If a frame is `onMetaData` that names no audio: its payload with the fields for [`AAC`].
 fn with_audio(frame: &Frame) -> Option<Bytes> {
-    if (frame.kind, frame.class, frame.slot) != (Kind::Data, Class::Config, METADATA) {
+    if (frame.kind, frame.class, frame.slot) != (Kind::Data, Class::Config, flv::METADATA_SLOT) {
         return None;
     }
     let mut values = amf::amf0::read_all(&frame.payload).ok()?;

@@ -1,6 +1,5 @@
 //! Rules: which streams get a job, and what the job does.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use access::Pattern;
@@ -34,8 +33,9 @@ pub enum Kind {
 }
 
 /// A rule as it is configured or stored, with its secrets. Empty texts are absent values.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, derive_more::Debug)]
 #[serde(default)]
+#[debug("{} {:?} of {:?}", self.kind.name(), self.name, self.streams)]
 pub struct Definition {
     /// Unique in the cluster. The default is a function of the rest.
     pub name: String,
@@ -137,7 +137,8 @@ pub struct Streams {
 }
 
 /// Why a definition is refused. It has no secret.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{field}: expected {expected}")]
 pub struct Invalid {
     /// The field, as configuration and API name it.
     pub field: &'static str,
@@ -515,23 +516,5 @@ impl TryFrom<String> for Streams {
 impl From<Streams> for String {
     fn from(streams: Streams) -> Self {
         streams.text
-    }
-}
-
-impl fmt::Debug for Definition {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} {:?} of {:?}",
-            self.kind.name(),
-            self.name,
-            self.streams
-        )
-    }
-}
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: expected {}", self.field, self.expected)
     }
 }

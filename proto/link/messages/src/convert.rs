@@ -3,8 +3,6 @@
 //! Outgoing values are valid by their types. Incoming ones are checked, and refused with the name of
 //! the field. Payloads are moved or shared, never copied.
 
-use std::fmt;
-
 use bytes::Bytes;
 use model::{
     AppInstance, AppName, Class, FourCc, Frame, InstanceName, Kind, MediaTime, NameError,
@@ -37,14 +35,16 @@ impl TryFrom<v1::AppInstance> for AppInstance {
 }
 
 /// Why a message from the wire is invalid.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
     /// A field that must be there is not.
+    #[error("{field} is missing")]
     Missing {
         /// The field, as `Message.field`.
         field: &'static str,
     },
     /// A name breaks its rule.
+    #[error("{field}: {error}")]
     Name {
         /// The field, as `Message.field`.
         field: &'static str,
@@ -52,55 +52,26 @@ pub enum Invalid {
         error: NameError,
     },
     /// `Frame.verdict` is not a known kind and class.
+    #[error("Frame.verdict: {verdict:#06x} is no known kind and class")]
     Verdict {
         /// The verdict as received.
         verdict: u32,
     },
     /// `Frame.payload` is larger than a frame may be.
+    #[error("Frame.payload has {len} bytes, at most {FRAME_PAYLOAD_MAX} are allowed")]
     Payload {
         /// Bytes it has.
         len: usize,
     },
     /// A field has a length that it may not have.
+    #[error("{field} has {len} bytes, which it may not")]
     Length {
         /// The field, as `Message.field`.
         field: &'static str,
         /// Bytes it has.
         len: usize,
     },
-    /// An enumeration's value that does not exist.
-    Enumeration {
-        /// The field, as `Message.field`.
-        field: &'static str,
-        /// The value as received.
-        value: i32,
-    },
 }
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Missing { field } => write!(f, "{field} is missing"),
-            Self::Name { field, error } => write!(f, "{field}: {error}"),
-            Self::Verdict { verdict } => {
-                write!(
-                    f,
-                    "Frame.verdict: {verdict:#06x} is no known kind and class"
-                )
-            }
-            Self::Payload { len } => write!(
-                f,
-                "Frame.payload has {len} bytes, at most {FRAME_PAYLOAD_MAX} are allowed"
-            ),
-            Self::Length { field, len } => write!(f, "{field} has {len} bytes, which it may not"),
-            Self::Enumeration { field, value } => {
-                write!(f, "{field}: {value} is no value of the enumeration")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Invalid {}
 
 /// A frame from the wire, without the number of its publication or subscription.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -57,10 +57,6 @@ pub const SNAPSHOT_PIECE_BYTES: usize = 256 << 10;
 /// Bytes of a snapshot that an origin accepts from another. The ledger's own limits are lower.
 pub const SNAPSHOT_BYTES_MAX: u64 = 4 << 30;
 
-/// Bytes of one message between origins. An entry has at most half a megabyte, and a message
-/// that is sent anew holds as many as fit into one.
-pub const RAFT_MESSAGE_MAX: usize = 4 << 20;
-
 /// Addresses that a peer may report of itself. Further ones are ignored.
 pub const PEER_ADDRESSES_MAX: usize = 16;
 

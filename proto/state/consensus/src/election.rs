@@ -16,12 +16,8 @@ pub(crate) fn timeout(seed: u64, id: u64, term: u64, attempt: u64, election: usi
     election + usize::try_from(state % span.max(1)).unwrap_or_default()
 }
 
-/// One step of SplitMix64.
 fn mix(value: u64) -> u64 {
-    let mut z = value.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    z ^ (z >> 31)
+    model::SplitMix(value).draw()
 }
 
 #[cfg(test)]

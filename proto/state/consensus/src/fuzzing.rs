@@ -135,7 +135,7 @@ fn script(node: &mut Node, input: &[u8], now: Instant) {
             drain(node);
         }
         if step[11] & 8 == 8 {
-            let _ = node.handle_proposal(Bytes::copy_from_slice(step));
+            let _ = node.handle_proposals([Bytes::copy_from_slice(step)]);
         }
         if step[11] & 16 == 16 {
             let _ = node.handle_read(u64::from(step[2]));

@@ -43,7 +43,7 @@
 //! while applied.is_empty() {
 //!     node.handle_timeout(node.deadline());
 //!     if !proposed {
-//!         proposed = node.handle_proposal(Bytes::from("hello")).is_ok();
+//!         proposed = node.handle_proposals([Bytes::from("hello")]).is_ok();
 //!     }
 //!     while let Some(output) = node.poll_output() {
 //!         match output {

@@ -1,7 +1,6 @@
 //! The members of the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::num::NonZeroU64;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -67,39 +66,30 @@ pub enum Change {
 }
 
 /// Why a change of the membership is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// There is nothing to change, or one node is listed twice.
+    #[error("the change is empty, or lists one node twice")]
     Malformed,
     /// The number belongs to a node, or did once.
+    #[error("the number {0} is or was in use")]
     NumberTaken(NodeId),
     /// The node is not a learner.
+    #[error("node {0} is not a learner")]
     NotLearner(NodeId),
     /// The node is not in the cluster.
+    #[error("node {0} is not in the cluster")]
     NotMember(NodeId),
     /// No voter would be left.
+    #[error("no voter would be left")]
     LastVoter,
     /// A limit of the cluster.
+    #[error("the cluster has the greatest allowed number of nodes")]
     Full,
     /// Another change is pending.
+    #[error("another change is pending")]
     Pending,
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Malformed => f.write_str("the change is empty, or lists one node twice"),
-            Self::NumberTaken(id) => write!(f, "the number {id} is or was in use"),
-            Self::NotLearner(id) => write!(f, "node {id} is not a learner"),
-            Self::NotMember(id) => write!(f, "node {id} is not in the cluster"),
-            Self::LastVoter => f.write_str("no voter would be left"),
-            Self::Full => f.write_str("the cluster has the greatest allowed number of nodes"),
-            Self::Pending => f.write_str("another change is pending"),
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 impl Membership {
     /// A cluster of these voters.

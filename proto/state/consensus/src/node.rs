@@ -22,6 +22,8 @@ use proposals::Proposals;
 use steps::Writing;
 
 /// One node of the log. The crate's manual says how it is driven.
+#[derive(derive_more::Debug)]
+#[debug("Node({id}, {:?}, applied: {})", self.role(), self.applied().index)]
 pub struct Node {
     raft: RawNode<Log>,
     id: NodeId,
@@ -218,21 +220,13 @@ impl Node {
         Ok(self.restoring.is_some())
     }
 
-    /// Proposes an entry; a follower forwards it to the leader. It can be lost on its way: repeat
-    /// it until it is applied.
-    ///
-    /// # Errors
-    /// [`Error::NoLeader`], [`Error::Busy`] or [`Error::Size`]: no node has received it.
-    pub fn handle_proposal(&mut self, data: Bytes) -> Result<(), Error> {
-        self.handle_proposals([data])
-    }
-
     /// Proposes entries that follow each other. A busy leader collects them with others, at most
-    /// until its earlier entries are committed.
+    /// until its earlier entries are committed. A follower forwards them to the leader. They can be lost
+    /// on their way: repeat them until they are applied.
     ///
     /// # Errors
-    /// Like [`handle_proposal`](Self::handle_proposal). [`Error::Size`] means none was proposed;
-    /// otherwise some at the beginning may have been.
+    /// [`Error::Size`]: none was proposed. [`Error::NoLeader`] or [`Error::Busy`]:
+    /// some at the beginning may have been.
     pub fn handle_proposals(
         &mut self,
         batch: impl IntoIterator<Item = Bytes>,
@@ -507,19 +501,6 @@ impl Node {
             from: self.id.0.get(),
             ..eraftpb::Message::default()
         }
-    }
-}
-
-impl std::fmt::Debug for Node {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (role, term, leader) = self.role();
-        f.debug_struct("Node")
-            .field("id", &self.id)
-            .field("role", &role)
-            .field("term", &term)
-            .field("leader", &leader)
-            .field("applied", &self.applied().index)
-            .finish_non_exhaustive()
     }
 }
 

@@ -136,50 +136,9 @@ pub enum EntryKind {
     Membership,
 }
 
-impl HardState {
-    /// Its canonical form.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let vote = self.vote.map_or(0, |id| id.0.get());
-        let words = [self.term, vote, self.commit.0].map(u64::to_be_bytes);
-        Bytes::copy_from_slice(words.as_flattened())
-    }
+impl HardState {}
 
-    /// Reads the result of [`encode`](Self::encode).
-    #[must_use]
-    pub fn decode(bytes: &[u8]) -> Option<Self> {
-        let (words, rest) = bytes.as_chunks::<8>();
-        let &[term, vote, commit] = words else {
-            return None;
-        };
-        rest.is_empty().then(|| Self {
-            term: u64::from_be_bytes(term),
-            vote: std::num::NonZeroU64::new(u64::from_be_bytes(vote)).map(NodeId),
-            commit: LogIndex(u64::from_be_bytes(commit)),
-        })
-    }
-}
-
-impl EntryKind {
-    /// Its number, for a log on a disk.
-    #[must_use]
-    pub const fn to_byte(self) -> u8 {
-        match self {
-            Self::Command => 0,
-            Self::Membership => 1,
-        }
-    }
-
-    /// Reads the result of [`to_byte`](Self::to_byte).
-    #[must_use]
-    pub const fn from_byte(byte: u8) -> Option<Self> {
-        match byte {
-            0 => Some(Self::Command),
-            1 => Some(Self::Membership),
-            _ => None,
-        }
-    }
-}
+impl EntryKind {}
 
 /// The position of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]

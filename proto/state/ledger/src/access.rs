@@ -151,12 +151,6 @@ pub struct Access {
 }
 
 impl Access {
-    /// The newest entry that changed it, or 0.
-    #[must_use]
-    pub const fn changed(&self) -> LogIndex {
-        self.changed
-    }
-
     /// The keys, in the order of their names.
     pub fn keys(&self) -> impl Iterator<Item = (&str, &Key)> {
         self.keys.iter().map(|(name, key)| (name.as_str(), key))

@@ -14,7 +14,6 @@ mod names;
 pub(crate) mod pieces;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use bytes::Bytes;
 use model::{NameError, leb128};
@@ -27,15 +26,19 @@ pub(crate) use model::leb128::put as put_u64;
 pub const FORMAT: u8 = 2;
 
 /// Why bytes were refused. The sender is to blame.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The first byte names another format.
+    #[error("unknown format {0}")]
     Format(u8),
     /// The bytes end too early.
+    #[error("the bytes end too early")]
     Short,
     /// This many bytes follow the end.
+    #[error("{0} bytes after the end")]
     Trailing(usize),
     /// An enum has no such variant.
+    #[error("{of} has no variant {tag}")]
     Tag {
         /// The enum.
         of: &'static str,
@@ -43,12 +46,16 @@ pub enum Error {
         tag: u8,
     },
     /// A number is padded or does not fit.
+    #[error("a number is padded or too large")]
     Number,
     /// Text is not UTF-8.
+    #[error("text is not UTF-8")]
     Text,
     /// A name is invalid.
+    #[error("invalid name: {0}")]
     Name(NameError),
     /// A length is above its limit.
+    #[error("{what}: {len} where at most {max} are allowed")]
     TooLong {
         /// Its subject.
         what: &'static str,
@@ -58,28 +65,9 @@ pub enum Error {
         max: usize,
     },
     /// Parts of a snapshot contradict each other, or are out of order.
+    #[error("the snapshot contradicts itself: {0}")]
     Contradiction(&'static str),
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Format(format) => write!(f, "unknown format {format}"),
-            Self::Short => f.write_str("the bytes end too early"),
-            Self::Trailing(len) => write!(f, "{len} bytes after the end"),
-            Self::Tag { of, tag } => write!(f, "{of} has no variant {tag}"),
-            Self::Number => f.write_str("a number is padded or too large"),
-            Self::Text => f.write_str("text is not UTF-8"),
-            Self::Name(error) => write!(f, "invalid name: {error}"),
-            Self::TooLong { what, len, max } => {
-                write!(f, "{what}: {len} where at most {max} are allowed")
-            }
-            Self::Contradiction(what) => write!(f, "the snapshot contradicts itself: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
 
 impl From<NameError> for Error {
     fn from(error: NameError) -> Self {

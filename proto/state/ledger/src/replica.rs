@@ -95,7 +95,6 @@ use crate::room::Operation;
 use crate::wire::ToEdge;
 use barriers::Barriers;
 use departed::Departed;
-use life::Random;
 use object::Object;
 use parts::Parts;
 use publications::Publication;
@@ -106,7 +105,7 @@ use timers::{Timer, Timers};
 #[derive(Debug)]
 pub struct Replica {
     setup: Setup,
-    random: Random,
+    random: model::SplitMix,
     life: EdgeLife,
     /// Whether the ledger knows this life.
     registered: bool,
@@ -183,13 +182,13 @@ impl Replica {
     /// An edge that is not attached yet.
     #[must_use]
     pub fn new(setup: Setup, _now: Instant) -> Self {
-        let mut random = Random::new(setup.seed);
+        let mut random = model::SplitMix(setup.seed);
         let life = EdgeLife {
             edge: setup.edge.clone(),
             // Random bits distinguish lives that begin in the same second, or without a clock.
             incarnation: u64::from(setup.born) << 32 | random.draw() >> 32,
         };
-        let own = random.family(setup.session_prefix);
+        let own = life::family(&mut random, setup.session_prefix);
         let mut replica = Self {
             setup,
             random,

@@ -1,67 +1,35 @@
 //! Faults of another member, or of the disk.
 
-use std::fmt;
-
 use model::NodeId;
 
 /// A violation by another member. Nothing has changed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The log refuses the message.
-    Consensus(consensus::Error),
+    #[error(transparent)]
+    Consensus(#[from] consensus::Error),
     /// Bytes that are not a message of a member.
+    #[error("node {0} sent a malformed message")]
     Malformed(NodeId),
     /// Bytes that are not a state of a member.
+    #[error("node {0} sent a malformed state")]
     State(NodeId),
     /// The message is for a node of this number with another data folder: this node has lost
     /// acknowledged entries. It must be removed, and added under a new number.
+    #[error("node {0} knows this node's number with another data folder")]
     OurFolder(NodeId),
     /// The cluster knows a node of this number with another data folder.
+    #[error("node {0} is known with another data folder: it must be removed and added again")]
     TheirFolder(NodeId),
 }
 
-impl From<consensus::Error> for Error {
-    fn from(error: consensus::Error) -> Self {
-        Self::Consensus(error)
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Consensus(error) => error.fmt(f),
-            Self::Malformed(from) => write!(f, "node {from} sent a malformed message"),
-            Self::State(from) => write!(f, "node {from} sent a malformed state"),
-            Self::OurFolder(from) => write!(
-                f,
-                "node {from} knows this node's number with another data folder"
-            ),
-            Self::TheirFolder(from) => write!(
-                f,
-                "node {from} is known with another data folder: it must be removed and added again"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Error {}
-
 /// Why a member cannot be restored from the disk.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
     /// The log.
+    #[error("{0}")]
     Log(consensus::RestoreError),
     /// The saved state is damaged, or not the expected one.
+    #[error("the saved state cannot be read")]
     State,
 }
-
-impl fmt::Display for RestoreError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Log(error) => error.fmt(f),
-            Self::State => f.write_str("the saved state cannot be read"),
-        }
-    }
-}
-
-impl std::error::Error for RestoreError {}

@@ -321,19 +321,6 @@ impl Member {
         self.drain();
     }
 
-    /// Proposes a command of this origin. It may be lost, as all commands may be.
-    ///
-    /// # Errors
-    /// Another member leads.
-    pub fn handle_command(&mut self, command: &Command) -> Result<(), consensus::Error> {
-        if !self.leads {
-            return Err(consensus::Error::NotLeader(self.node.role().2));
-        }
-        self.queue(command.encode());
-        self.drain();
-        Ok(())
-    }
-
     /// Proposes a command through the leader, whoever that is. It may be lost, or applied much later.
     pub fn handle_proposal(&mut self, command: &Command) {
         self.queue(command.encode());

@@ -154,5 +154,5 @@ pub fn too_many() -> Refusal {
 /// Keys and links share one limit, because each edge keeps both. Concurrent requests may exceed it by a few.
 pub(crate) fn check_room(tables: &Tables) -> Result<(), Refusal> {
     let count = tables.keys::<Key>("").count() + tables.keys::<Link>("").count();
-    (count < KEYS_MAX).then_some(()).ok_or_else(too_many)
+    (count < KEYS_MAX).ok_or_else(too_many)
 }

@@ -1,20 +1,21 @@
 //! The names of items.
 
-use std::fmt;
-
 use model::{StreamKey, VhostName};
 use recording::Segment;
 use serde::{Deserialize, Serialize};
 
 /// What an item contains. No name leads out of the folder that it is restored to.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
 pub enum Name {
     /// `admin.token`: the token with which the backup was made.
+    #[display("admin.token")]
     Token,
     /// `state/0`: a part of the state of the Raft log, in the format of its snapshots.
+    #[display("state/{_0}")]
     State(u64),
     /// `files/0/chat/log.txt`: a part of a file that an application has written.
+    #[display("files/{part}/{path}")]
     File {
         /// Counts from 0.
         part: u64,
@@ -22,18 +23,8 @@ pub enum Name {
         path: String,
     },
     /// `recordings/live/_definst_/a/….flv`: a recording segment, at its path in the folder of recordings.
+    #[display("recordings/{_0}/{_1}")]
     Segment(StreamKey, Segment),
-}
-
-impl fmt::Display for Name {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Token => f.write_str("admin.token"),
-            Self::State(part) => write!(f, "state/{part}"),
-            Self::File { part, path } => write!(f, "files/{part}/{path}"),
-            Self::Segment(key, segment) => write!(f, "recordings/{key}/{segment}"),
-        }
-    }
 }
 
 impl From<Name> for String {

@@ -4,7 +4,6 @@ mod eviction;
 mod reading;
 
 use std::collections::VecDeque;
-use std::fmt;
 
 use model::{Class, Epoch, Frame, Kind, Position, Sequenced, Slot, prefetch};
 
@@ -82,24 +81,15 @@ pub enum Pushed {
 }
 
 /// Why a frame was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
     /// It belongs to an older publish: it is stale.
+    #[error("the publish was superseded by epoch {by}")]
     Superseded {
         /// The epoch of the publish that took its place.
         by: Epoch,
     },
 }
-
-impl fmt::Display for PushError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Superseded { by } => write!(f, "the publish was superseded by epoch {by}"),
-        }
-    }
-}
-
-impl std::error::Error for PushError {}
 
 impl Backlog {
     /// An empty backlog.

@@ -64,7 +64,7 @@
 //! for (class, time) in [(Class::Config, 0), (Class::Key, 0), (Class::Delta, 40)] {
 //!     backlog.append(Epoch(1), frame(class, time));
 //! }
-//! let mut view = View::join();
+//! let mut view = View::default();
 //! let mut got = Vec::new();
 //! loop {
 //!     match view.read(&backlog) {

@@ -33,7 +33,7 @@ const LAG_MS: u64 = 10_000;
 /// let mut rebase = Rebase::default();
 /// assert_eq!(rebase.map(Epoch(1), MediaTime(5_000)), MediaTime(5_000));
 /// assert_eq!(rebase.map(Epoch(1), MediaTime(5_040)), MediaTime(5_040));
-/// assert!(rebase.is_identity());
+/// assert_eq!(rebase.shift, 0);
 /// // The encoder came back and counts from 0.
 /// assert_eq!(rebase.map(Epoch(2), MediaTime(0)), MediaTime(5_041));
 /// assert_eq!(rebase.map(Epoch(2), MediaTime(40)), MediaTime(5_081));
@@ -120,12 +120,6 @@ impl Rebase {
             time.0.saturating_add(self.shift)
         })
     }
-
-    /// Whether the player's clock is the publisher's: then its wire images can be shared.
-    #[must_use]
-    pub const fn is_identity(&self) -> bool {
-        self.shift == 0
-    }
 }
 
 #[cfg(test)]
@@ -139,7 +133,7 @@ mod tests {
         assert_eq!(rebase.map(Epoch(2), MediaTime(1_000_000)), MediaTime(101));
         assert_eq!(rebase.map(Epoch(2), MediaTime(1_000_020)), MediaTime(121));
         assert_eq!(rebase.map(Epoch(3), MediaTime(0)), MediaTime(122));
-        assert!(!rebase.is_identity());
+        assert_ne!(rebase.shift, 0);
     }
 
     #[test]
@@ -147,7 +141,7 @@ mod tests {
         let mut rebase = Rebase::default();
         rebase.map(Epoch(1), MediaTime(100));
         assert_eq!(rebase.map(Epoch(2), MediaTime(140)), MediaTime(140));
-        assert!(rebase.is_identity());
+        assert_eq!(rebase.shift, 0);
         assert_eq!(rebase.map(Epoch(3), MediaTime(0)), MediaTime(141));
         assert_eq!(rebase.map(Epoch(4), MediaTime(40)), MediaTime(181));
         assert_eq!(rebase.map(Epoch(5), MediaTime(290)), MediaTime(431));
@@ -165,7 +159,7 @@ mod tests {
         rebase.map(Epoch(1), MediaTime(100));
         rebase.pause(5_000);
         assert_eq!(rebase.map(Epoch(2), MediaTime(5_140)), MediaTime(5_140));
-        assert!(rebase.is_identity(), "the same clock went on");
+        assert_eq!(rebase.shift, 0, "the same clock went on");
     }
 
     #[test]

@@ -34,12 +34,6 @@ enum Past {
 }
 
 impl View {
-    /// A player that begins live and wants everything.
-    #[must_use]
-    pub fn join() -> Self {
-        Self::default()
-    }
-
     /// As [`Self::join`], at a key frame that is at most `join_ms` milliseconds old.
     #[must_use]
     pub fn join_within(join_ms: u32) -> Self {
@@ -333,7 +327,7 @@ mod tests {
     }
 
     fn played(backlog: &Backlog, tracks: Tracks) -> (Vec<Bytes>, View) {
-        let (mut view, mut payloads) = (View::join(), Vec::new());
+        let (mut view, mut payloads) = (View::default(), Vec::new());
         view.select_tracks(tracks, backlog);
         while let Read::InForce { frame, .. } | Read::Frame(Sequenced { frame, .. }) =
             view.read(backlog)

@@ -1,7 +1,5 @@
 //! What is in a segment.
 
-use std::fmt;
-
 use bytes::BytesMut;
 use flv::file::Reader;
 use media::{Configs, Limits};
@@ -22,36 +20,27 @@ pub struct Content {
 }
 
 /// A file is not what its name says.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Damage {
     /// It is longer or shorter.
+    #[error("it has {bytes} bytes, which its name denies")]
     Length {
         /// Its length.
         bytes: u64,
     },
     /// Its bytes have changed since it was written.
+    #[error("its checksum is wrong")]
     Checksum,
     /// It is no FLV file.
+    #[error("{0}")]
     Format(flv::Error),
     /// It has fewer frames.
+    #[error("it has {count} frames, which its name denies")]
     Frames {
         /// How many it has.
         count: usize,
     },
 }
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Length { bytes } => write!(f, "it has {bytes} bytes, which its name denies"),
-            Self::Checksum => f.write_str("its checksum is wrong"),
-            Self::Format(error) => error.fmt(f),
-            Self::Frames { count } => write!(f, "it has {count} frames, which its name denies"),
-        }
-    }
-}
-
-impl std::error::Error for Damage {}
 
 impl Content {
     /// Reads the file of a segment. The frames share its memory.

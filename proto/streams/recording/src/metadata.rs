@@ -39,7 +39,7 @@ pub(crate) fn of_file(
 }
 
 #[allow(clippy::cast_precision_loss, reason = "it is exact for centuries")]
-fn seconds(ms: u64) -> Value {
+pub(crate) fn seconds(ms: u64) -> Value {
     Value::Number(ms as f64 / 1_000.0)
 }
 
@@ -62,7 +62,7 @@ pub(crate) fn frame(payload: Bytes) -> Frame {
     Frame {
         kind: Kind::Data,
         class: Class::Config,
-        slot: flv::slot_of(b"onMetaData"),
+        slot: flv::METADATA_SLOT,
         codec: FourCc::NONE,
         time: MediaTime(0),
         payload,

@@ -542,7 +542,7 @@ impl Player {
                 None => frame.clone(),
             });
         }
-        let slot = (Kind::Data, flv::slot_of(b"onMetaData"));
+        let slot = (Kind::Data, flv::METADATA_SLOT);
         if let (false, Some(duration)) = (has_metadata, duration)
             && !self.given.contains_key(&slot)
             && let Some(payload) = metadata::with_duration(&[], duration)

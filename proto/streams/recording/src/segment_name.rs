@@ -42,16 +42,9 @@ pub struct Segment {
 }
 
 /// A name is not that of a segment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this is not the name of a segment of a recording")]
 pub struct NotASegment;
-
-impl fmt::Display for NotASegment {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this is not the name of a segment of a recording")
-    }
-}
-
-impl std::error::Error for NotASegment {}
 
 impl fmt::Display for Segment {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

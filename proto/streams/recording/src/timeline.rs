@@ -203,16 +203,6 @@ impl Timeline {
         self.bytes
     }
 
-    /// Differs if the recording has grown, or was replaced by one of the same size.
-    #[must_use]
-    pub fn version(&self) -> u64 {
-        let first = self
-            .entries
-            .first()
-            .map_or(0, |first| first.segment.wall_ms);
-        self.bytes ^ first.rotate_left(24)
-    }
-
     /// The index of the segment at a place of the recording; behind its end, the last one.
     #[must_use]
     pub fn find(&self, position_ms: u64) -> usize {

@@ -13,7 +13,6 @@ pub mod flv;
 pub mod mp4;
 mod samples;
 
-use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -75,50 +74,33 @@ struct Form {
 }
 
 /// Why a file cannot be played.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unplayable {
     /// It is neither MP4 nor FLV.
+    #[error("the file is neither MP4 nor FLV")]
     Format,
     /// An MP4 file without its index: it is not complete.
+    #[error("the file has no index (moov): it is not complete")]
     NoIndex,
     /// The index is damaged.
+    #[error("the index of the file is damaged")]
     Damaged,
     /// Its frames are encrypted.
+    #[error("the file is encrypted")]
     Encrypted,
     /// It has tracks, but none that players know.
+    #[error("players do not know its codecs: {}", .0.join(", "))]
     Codecs(Vec<String>),
     /// It has neither pictures nor sound.
+    #[error("the file has neither pictures nor sound")]
     Empty,
     /// Its index takes more than [`VOD_BYTES_MAX`].
+    #[error("the file is too long: its index takes more than {} MiB", VOD_BYTES_MAX >> 20)]
     TooLong,
     /// It uses a feature of its format that cannot be honoured. The text says which.
+    #[error("{0}; encode the file again, for example with FFmpeg")]
     Unsupported(&'static str),
 }
-
-impl fmt::Display for Unplayable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Format => f.write_str("the file is neither MP4 nor FLV"),
-            Self::NoIndex => f.write_str("the file has no index (moov): it is not complete"),
-            Self::Damaged => f.write_str("the index of the file is damaged"),
-            Self::Encrypted => f.write_str("the file is encrypted"),
-            Self::Codecs(codecs) => {
-                write!(f, "players do not know its codecs: {}", codecs.join(", "))
-            }
-            Self::Empty => f.write_str("the file has neither pictures nor sound"),
-            Self::Unsupported(why) => {
-                write!(f, "{why}; encode the file again, for example with FFmpeg")
-            }
-            Self::TooLong => write!(
-                f,
-                "the file is too long: its index takes more than {} MiB",
-                VOD_BYTES_MAX >> 20
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Unplayable {}
 
 impl VodFile {
     /// Its segments.

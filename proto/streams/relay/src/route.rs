@@ -22,7 +22,8 @@ pub fn owner<'a>(
     );
     origins.into_iter().max_by_key(|origin| {
         (
-            mix(stream ^ digest(std::iter::once(origin.as_str()))),
+            // FNV alone spreads short inputs badly over the high bits, which decide a maximum.
+            model::SplitMix::mix(stream ^ digest(std::iter::once(origin.as_str()))),
             origin.as_str(),
         )
     })
@@ -32,7 +33,8 @@ pub fn owner<'a>(
 /// addresses, and each edge prefers the same ones again.
 #[must_use]
 pub fn preference(edge: &str, address: &str) -> u64 {
-    mix(digest([edge].into_iter()) ^ digest([address].into_iter()))
+    // FNV alone spreads short inputs badly over the high bits, which decide a maximum.
+    model::SplitMix::mix(digest([edge].into_iter()) ^ digest([address].into_iter()))
 }
 
 /// FNV-1a over the parts, each terminated by a byte that names cannot contain.
@@ -44,14 +46,6 @@ fn digest<'a>(parts: impl Iterator<Item = &'a str>) -> u64 {
         }
     }
     hash
-}
-
-/// The finaliser of splitmix64. FNV alone spreads short inputs badly over the high bits, which decide
-/// a maximum.
-const fn mix(mut x: u64) -> u64 {
-    x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    x ^ (x >> 31)
 }
 
 #[cfg(test)]

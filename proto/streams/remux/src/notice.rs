@@ -1,15 +1,17 @@
 //! What a reader or a writer leaves out, for the log and the status.
 
-use std::fmt;
-
 use model::{FourCc, Kind};
 
 use crate::limits::{FRAME_BYTES_MAX, NOTICES_MAX};
 
 /// Something that is left out. A reader or writer reports each notice once.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Notice {
     /// The PMT lists a stream that is not read: an unsupported codec, data, or one track too many.
+    #[display(
+        "PID {pid} is skipped: {} (stream type {stream_type:#04x})",
+        content_of(*stream_type)
+    )]
     SkippedPid {
         /// The stream's PID.
         pid: u16,
@@ -17,20 +19,31 @@ pub enum Notice {
         stream_type: u8,
     },
     /// The packets of this PID are scrambled.
+    #[display("PID {_0} is skipped: it is scrambled")]
     Scrambled(u16),
     /// Many bytes have arrived, but no PAT and PMT.
+    #[display("the data is not MPEG-TS, or has no PAT and PMT")]
     NoProgram,
     /// The PAT lists further programs.
+    #[display("all programs but the first one with media are skipped")]
     SkippedProgram,
     /// Video arrives, but no key frame to begin with.
+    #[display("video is skipped: it has no key frame")]
     NoKeyFrame,
     /// An MP4 track with this sample entry is not read.
+    #[display("an MP4 track of type {_0} is skipped")]
     SkippedTrack(FourCc),
     /// Key frames are dropped, because the parameter sets are missing or invalid.
+    #[display("video is skipped: its parameter sets are missing or invalid")]
     NoParameterSets,
     /// A frame was dropped for its size.
+    #[display(
+        "a frame is skipped: it has more than {} MiB, or too many slices",
+        FRAME_BYTES_MAX.div_ceil(1 << 20)
+    )]
     TooLarge,
     /// The writer cannot put this codec, or this configuration of it, into MPEG-TS.
+    #[display("a track is skipped: MPEG-TS cannot carry this {}", flv::codec_name(*_0))]
     NotCarried(FourCc),
 }
 
@@ -69,47 +82,18 @@ impl Notice {
     }
 }
 
-impl fmt::Display for Notice {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::SkippedPid { pid, stream_type } => {
-                let content = match stream_type {
-                    0x01 | 0x02 => "MPEG-2 video",
-                    0x03 | 0x04 | 0x0f | 0x11 | 0x81 | 0x87 => "a further audio track",
-                    0x05 | 0x06 => "private data",
-                    0x10 => "MPEG-4 video",
-                    0x15 => "metadata",
-                    0x1b | 0x24 => "a further video track",
-                    0x82 | 0x85 | 0x8a => "DTS audio",
-                    0x86 => "SCTE-35",
-                    _ => "unknown content",
-                };
-                write!(
-                    f,
-                    "PID {pid} is skipped: {content} (stream type {stream_type:#04x})"
-                )
-            }
-            Self::Scrambled(pid) => write!(f, "PID {pid} is skipped: it is scrambled"),
-            Self::NoProgram => f.write_str("the data is not MPEG-TS, or has no PAT and PMT"),
-            Self::SkippedProgram => {
-                f.write_str("all programs but the first one with media are skipped")
-            }
-            Self::NoKeyFrame => f.write_str("video is skipped: it has no key frame"),
-            Self::SkippedTrack(entry) => write!(f, "an MP4 track of type {entry} is skipped"),
-            Self::NoParameterSets => {
-                f.write_str("video is skipped: its parameter sets are missing or invalid")
-            }
-            Self::TooLarge => write!(
-                f,
-                "a frame is skipped: it has more than {} MiB, or too many slices",
-                FRAME_BYTES_MAX.div_ceil(1 << 20)
-            ),
-            Self::NotCarried(codec) => write!(
-                f,
-                "a track is skipped: MPEG-TS cannot carry this {}",
-                flv::codec_name(codec)
-            ),
-        }
+/// What a stream type of MPEG-TS carries, as far as the reader skips it.
+const fn content_of(stream_type: u8) -> &'static str {
+    match stream_type {
+        0x01 | 0x02 => "MPEG-2 video",
+        0x03 | 0x04 | 0x0f | 0x11 | 0x81 | 0x87 => "a further audio track",
+        0x05 | 0x06 => "private data",
+        0x10 => "MPEG-4 video",
+        0x15 => "metadata",
+        0x1b | 0x24 => "a further video track",
+        0x82 | 0x85 | 0x8a => "DTS audio",
+        0x86 => "SCTE-35",
+        _ => "unknown content",
     }
 }
 

@@ -122,13 +122,6 @@ impl Builder {
         self.codec.fourcc()
     }
 
-    /// Takes the parameter sets of an `avcC` or `hvcC` record, such as one that was made from SDP.
-    pub fn configure(&mut self, record: &[u8]) {
-        for set in elementary::record_sets(self.codec, record) {
-            self.learn(&set);
-        }
-    }
-
     /// Takes the NAL units of one access unit, without start codes or lengths, and adds its frames to `out`. Units without a
     /// picture make no frame, but their parameter sets count.
     pub fn push<'a>(

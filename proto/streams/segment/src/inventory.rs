@@ -56,7 +56,7 @@ impl Inventory {
             self.tracks = listed.collect();
         }
         let is_config = frame.class == Class::Config;
-        if is_config && frame.slot == flv::slot_of(b"onMetaData") {
+        if is_config && frame.slot == flv::METADATA_SLOT {
             self.aspect = Presentation::in_force(std::slice::from_ref(frame)).aspect;
         } else if matches!(frame.class, Class::Key | Class::Delta) {
             self.captions.note(frame);

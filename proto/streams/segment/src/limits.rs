@@ -31,10 +31,6 @@ pub const SEGMENTS_MIN: usize = 3;
 /// Segments that a player may ask for in advance (RFC 8216bis, 6.2.5.2): another edge may have them already.
 pub const AHEAD_MAX: u64 = 2;
 
-/// How far back an edge must read a stream to have the playlist that the others have: the window, and a segment that
-/// has begun before it.
-pub const REACH_MS: u32 = 16_000;
-
 /// Bytes of media that one stream keeps. 24 s of 20 Mbit/s are 60 MB.
 pub const BYTES_MAX: usize = 64 << 20;
 

@@ -41,7 +41,7 @@ impl Name {
         let forms = [Form::Plain, Form::Transport, Form::TransportWithVideo];
         let (form, stem) = forms.into_iter().find_map(|form| {
             let (prefix, ending) = form.affixes();
-            Some((form, text.strip_prefix(prefix)?.strip_suffix(ending)?))
+            Some((form, text.strip_circumfix(prefix, ending)?))
         })?;
         let (epoch, rest) = stem.split_once('-')?;
         let (rest, last) = match rest.split_once('-') {

@@ -1,14 +1,14 @@
 //! Errors of reading and writing values.
 
-use std::fmt;
 use std::sync::Arc;
 
 use crate::limits::Limit;
 
 /// Why a value could not be read or written.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The input is truncated.
+    #[error("input ends at offset {at} where {wanted} more bytes were expected")]
     Truncated {
         /// The offset of the missing part.
         at: usize,
@@ -16,6 +16,7 @@ pub enum Error {
         wanted: usize,
     },
     /// An unknown or reserved marker.
+    #[error("unknown {format} marker {marker:#04x} at offset {at}")]
     UnknownMarker {
         /// The offset of the marker.
         at: usize,
@@ -25,11 +26,13 @@ pub enum Error {
         marker: u8,
     },
     /// An object end (AMF0 0x09) where a value was expected.
+    #[error("object end outside of an object at offset {at}")]
     StrayObjectEnd {
         /// The offset of the marker.
         at: usize,
     },
     /// A reference to an unknown entry.
+    #[error("reference to {table} {index} at offset {at}, which does not exist")]
     NoSuchReference {
         /// The offset of the reference.
         at: usize,
@@ -40,6 +43,7 @@ pub enum Error {
     },
     /// An externalizable class (AMF3 §3.12) that is not supported. The length of its body is
     /// unknown, so the rest of the message cannot be read.
+    #[error("unknown externalizable class {:?} at offset {at}", shortened(class))]
     UnknownExternalizable {
         /// The offset of the object.
         at: usize,
@@ -47,6 +51,7 @@ pub enum Error {
         class: Arc<str>,
     },
     /// The message exceeds a limit.
+    #[error("{limit} at offset {at}")]
     Exceeds {
         /// The offset at which the limit was reached.
         at: usize,
@@ -54,189 +59,68 @@ pub enum Error {
         limit: Limit,
     },
     /// The value cannot be written.
-    Unwritable(Unwritable),
+    #[error(transparent)]
+    Unwritable(#[from] Unwritable),
 }
 
 /// Why a value cannot be encoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unwritable {
     /// It exceeds a limit.
+    #[error("cannot write: {0}")]
     Exceeds(Limit),
     /// An AMF0 key or class name of more than 65 535 bytes.
+    #[error("cannot write a name of {0} bytes, AMF0 ends at 65535")]
     NameTooLong(usize),
     /// A length or a count that the format cannot express.
+    #[error("cannot write a length of {0}")]
     LengthTooLong(usize),
     /// An empty key in an AMF3 object or array, which would mark its end.
+    #[error("cannot write an empty key to AMF3")]
     EmptyKey,
     /// A [`Value::Reference`](crate::Value::Reference) to a container that is not open here.
+    #[error("cannot write a reference to container {0}, which is not open")]
     DanglingReference(u32),
     /// A [`Value::Reference`](crate::Value::Reference) to a container that is written in the
     /// other format, or whose index does not fit in 16 bits.
+    #[error("cannot write a reference to container {0} from here")]
     UnreachableReference(u32),
     /// A [`TypedObject`](crate::value::TypedObject) with more sealed members than pairs, or
     /// with members besides an externalizable body.
+    #[error("members of class {:?} contradict its traits", shortened(.0))]
     BadTraits(Arc<str>),
     /// An externalizable class that is not supported.
+    #[error("cannot write externalizable class {:?}", shortened(.0))]
     UnknownExternalizable(Arc<str>),
     /// A kind of value that the target does not have (conversion to `rml_amf0`).
+    #[error("the value is not one of the plain AMF0 kinds")]
     NotPlain,
 }
 
-/// Who caused the error.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Blame {
-    /// The sender of the bytes.
-    Peer,
-    /// The caller, with a value that cannot be encoded.
-    Caller,
-}
-
 /// The two formats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Format {
     /// AMF0.
+    #[display("AMF0")]
     Amf0,
     /// AMF3.
+    #[display("AMF3")]
     Amf3,
 }
 
 /// The reference tables.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Table {
     /// Complex objects (AMF0 §2.9, AMF3 §2.2).
+    #[display("object")]
     Objects,
     /// Strings (AMF3).
+    #[display("string")]
     Strings,
     /// Traits (AMF3).
+    #[display("traits")]
     Traits,
 }
-
-impl Error {
-    /// Who caused the error.
-    #[must_use]
-    pub const fn blame(&self) -> Blame {
-        match self {
-            Self::Truncated { .. }
-            | Self::UnknownMarker { .. }
-            | Self::StrayObjectEnd { .. }
-            | Self::NoSuchReference { .. }
-            | Self::UnknownExternalizable { .. }
-            | Self::Exceeds { .. } => Blame::Peer,
-            Self::Unwritable(_) => Blame::Caller,
-        }
-    }
-}
-
-impl From<Unwritable> for Error {
-    fn from(why: Unwritable) -> Self {
-        Self::Unwritable(why)
-    }
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated { at, wanted } => {
-                write!(
-                    f,
-                    "input ends at offset {at} where {wanted} more bytes were expected"
-                )
-            }
-            Self::UnknownMarker { at, format, marker } => {
-                write!(f, "unknown {format} marker {marker:#04x} at offset {at}")
-            }
-            Self::StrayObjectEnd { at } => {
-                write!(f, "object end outside of an object at offset {at}")
-            }
-            Self::NoSuchReference { at, table, index } => {
-                write!(
-                    f,
-                    "reference to {table} {index} at offset {at}, which does not exist"
-                )
-            }
-            Self::UnknownExternalizable { at, class } => {
-                write!(
-                    f,
-                    "unknown externalizable class {:?} at offset {at}",
-                    shortened(class)
-                )
-            }
-            Self::Exceeds { at, limit } => write!(f, "{limit} at offset {at}"),
-            Self::Unwritable(why) => why.fmt(f),
-        }
-    }
-}
-
-impl fmt::Display for Unwritable {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Exceeds(limit) => write!(f, "cannot write: {limit}"),
-            Self::NameTooLong(len) => {
-                write!(f, "cannot write a name of {len} bytes, AMF0 ends at 65535")
-            }
-            Self::LengthTooLong(len) => write!(f, "cannot write a length of {len}"),
-            Self::EmptyKey => f.write_str("cannot write an empty key to AMF3"),
-            Self::DanglingReference(ordinal) => {
-                write!(
-                    f,
-                    "cannot write a reference to container {ordinal}, which is not open"
-                )
-            }
-            Self::UnreachableReference(ordinal) => {
-                write!(
-                    f,
-                    "cannot write a reference to container {ordinal} from here"
-                )
-            }
-            Self::BadTraits(class) => {
-                write!(
-                    f,
-                    "members of class {:?} contradict its traits",
-                    shortened(class)
-                )
-            }
-            Self::UnknownExternalizable(class) => {
-                write!(
-                    f,
-                    "cannot write externalizable class {:?}",
-                    shortened(class)
-                )
-            }
-            Self::NotPlain => f.write_str("the value is not one of the plain AMF0 kinds"),
-        }
-    }
-}
-
-impl fmt::Display for Limit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Depth => "nested too deeply",
-            Self::Values => "too many values in one message",
-            Self::Bytes => "too many bytes in one message",
-        })
-    }
-}
-
-impl fmt::Display for Format {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Amf0 => "AMF0",
-            Self::Amf3 => "AMF3",
-        })
-    }
-}
-
-impl fmt::Display for Table {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Objects => "object",
-            Self::Strings => "string",
-            Self::Traits => "traits",
-        })
-    }
-}
-
-impl std::error::Error for Error {}
 
 /// The start of a name from a peer, short enough for a line of a log.
 fn shortened(name: &str) -> &str {

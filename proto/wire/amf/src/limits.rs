@@ -59,12 +59,15 @@ impl Default for Limits {
 }
 
 /// Which limit was reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Limit {
     /// [`Limits::depth`].
+    #[display("nested too deeply")]
     Depth,
     /// [`Limits::values`].
+    #[display("too many values in one message")]
     Values,
     /// [`Limits::bytes`].
+    #[display("too many bytes in one message")]
     Bytes,
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 /// Objects preserve the order of their pairs, so that writing reproduces what was read.
 /// Containers are behind [`Arc`]: a reference in the input becomes another handle, never a
 /// copy.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, derive_more::From)]
 pub enum Value {
     /// AMF0 0x06, AMF3 0x00.
     #[default]
@@ -18,8 +18,10 @@ pub enum Value {
     /// AMF0 0x05, AMF3 0x01.
     Null,
     /// AMF0 0x01, AMF3 0x02 and 0x03.
+    #[from]
     Boolean(bool),
     /// AMF0 0x00, AMF3 0x05.
+    #[from]
     Number(f64),
     /// AMF3 0x04: -2^28 ..= 2^28 - 1. Written to AMF0 as a number.
     Integer(i32),
@@ -159,6 +161,45 @@ impl Value {
         }
     }
 
+    /// The values directly inside a container, with the keys of a dictionary.
+    pub fn children(&self) -> impl Iterator<Item = &Self> {
+        let (items, entries): (&[Self], &[(Self, Self)]) = match self {
+            Self::StrictArray(items) => (items, &[]),
+            Self::EcmaArray(array) => (&array.dense, &[]),
+            Self::TypedObject(object) => (object.external.as_slice(), &[]),
+            Self::Vector(vector) if let Vector::Object(_, items, _) = &**vector => (items, &[]),
+            Self::Dictionary(dictionary) => (&[], &dictionary.entries),
+            Self::Undefined
+            | Self::Null
+            | Self::Boolean(_)
+            | Self::Number(_)
+            | Self::Integer(_)
+            | Self::String(_)
+            | Self::Date { .. }
+            | Self::XmlDocument(_)
+            | Self::Xml(_)
+            | Self::ByteArray(_)
+            | Self::Object(_)
+            | Self::Vector(_)
+            | Self::Unsupported
+            | Self::Reference(_) => (&[], &[]),
+        };
+        let members = self.pairs().into_iter().flatten().map(|(_, value)| value);
+        members
+            .chain(items)
+            .chain(entries.iter().flat_map(|(key, value)| [key, value]))
+    }
+
+    /// Whether only AMF3 can express the value itself, whatever is inside it.
+    #[must_use]
+    pub fn is_of_amf3(&self) -> bool {
+        matches!(
+            self,
+            Self::ByteArray(_) | Self::Vector(_) | Self::Dictionary(_)
+        ) || matches!(self, Self::EcmaArray(array) if !array.dense.is_empty())
+            || matches!(self, Self::TypedObject(object) if object.sealed > 0 || object.dynamic || object.external.is_some())
+    }
+
     /// The value under a name, if this has named pairs. The last pair of a name wins.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&Self> {
@@ -205,18 +246,6 @@ impl Value {
     #[must_use]
     pub fn is_nothing(&self) -> bool {
         matches!(self, Self::Null | Self::Undefined)
-    }
-}
-
-impl From<f64> for Value {
-    fn from(n: f64) -> Self {
-        Self::Number(n)
-    }
-}
-
-impl From<bool> for Value {
-    fn from(b: bool) -> Self {
-        Self::Boolean(b)
     }
 }
 

@@ -20,7 +20,7 @@ mod repair;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::error::{Error, Feature, Limit, Misbehaviour};
+use crate::error::Error;
 use crate::limits::FILE_HEADER_MAX;
 use crate::tag::Header as TagHeader;
 pub use crate::tag::Tag;
@@ -106,21 +106,21 @@ impl Reader {
 /// The length of the header beyond the usual one, in bytes.
 fn header_rest(bytes: &[u8; FILE_HEADER_LEN]) -> Result<usize, Error> {
     let [b'F', b'L', b'V', version, _, o3, o2, o1, o0] = *bytes else {
-        return Err(Error::PeerMisbehaved(Misbehaviour::NotFlv));
+        return Err(Error::NotFlv);
     };
     if version != 1 {
-        return Err(Error::Unsupported(Feature::Version(version)));
+        return Err(Error::Version(version));
     }
     let claimed = u32::from_be_bytes([o3, o2, o1, o0]);
     if claimed > FILE_HEADER_MAX {
-        return Err(Error::LimitExceeded(Limit::HeaderSize {
+        return Err(Error::HeaderSize {
             len: claimed,
             max: FILE_HEADER_MAX,
-        }));
+        });
     }
     (claimed as usize)
         .checked_sub(FILE_HEADER_LEN)
-        .ok_or(Error::PeerMisbehaved(Misbehaviour::ShortHeader { claimed }))
+        .ok_or(Error::ShortHeader { claimed })
 }
 
 /// Encodes the parts of a file. The caller writes them.

@@ -3,7 +3,7 @@
 use bytes::{Buf, Bytes};
 use model::{Class, Slot};
 
-use crate::error::{Error, Misbehaviour};
+use crate::error::Error;
 use crate::verdict::Fnv;
 
 mod recorded;
@@ -61,7 +61,7 @@ pub(crate) fn classify(mut body: Bytes) -> Result<Option<Data>, Error> {
         }
         Some((ON_META_DATA, _)) => Data {
             class: Class::Config,
-            slot: slot_of(ON_META_DATA),
+            slot: METADATA_SLOT,
             body: live(body),
         },
         Some((name, _)) => Data {
@@ -77,6 +77,9 @@ pub(crate) fn classify(mut body: Bytes) -> Result<Option<Data>, Error> {
     };
     Ok(Some(data))
 }
+
+/// The slot of `onMetaData`.
+pub const METADATA_SLOT: Slot = slot_of(ON_META_DATA);
 
 /// The slot of a data frame's name: its FNV-1a hash, which is the same in all processes.
 #[must_use]
@@ -95,7 +98,7 @@ fn live(body: Bytes) -> Bytes {
 fn named(body: &[u8]) -> Result<Slot, Error> {
     match string(body) {
         Some((name, _)) => Ok(slot_of(name)),
-        None => Err(Error::PeerMisbehaved(Misbehaviour::UnnamedDataFrame)),
+        None => Err(Error::UnnamedDataFrame),
     }
 }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use model::Kind;
 
-use crate::error::{Error, Feature, Limit};
+use crate::error::Error;
 use crate::limits::{TAG_FORMAT_MAX, TAG_MAX};
 
 /// A tag: a message with its timestamp.
@@ -65,11 +65,11 @@ impl Header {
     pub(crate) fn decode(bytes: &[u8; Tag::HEADER_LEN]) -> Result<Self, Error> {
         let header = Self::fields(bytes);
         if header.is_filtered() {
-            return Err(Error::Unsupported(Feature::FilteredTag));
+            return Err(Error::FilteredTag);
         }
         let len = header.len;
         if len > TAG_MAX {
-            return Err(Error::LimitExceeded(Limit::TagSize { len, max: TAG_MAX }));
+            return Err(Error::TagSize { len, max: TAG_MAX });
         }
         Ok(header)
     }
@@ -109,7 +109,7 @@ impl Header {
     ) -> Result<[u8; Tag::HEADER_LEN], Error> {
         let max = TAG_FORMAT_MAX;
         let Ok([0, l2, l1, l0]) = u32::try_from(len).map(u32::to_be_bytes) else {
-            return Err(Error::LimitExceeded(Limit::TagSize { len, max }));
+            return Err(Error::TagSize { len, max });
         };
         let [t3, t2, t1, t0] = time.to_be_bytes();
         Ok([type_id & 0x1f, l2, l1, l0, t2, t1, t0, t3, 0, 0, 0])

@@ -1,7 +1,5 @@
 //! The tracks that a publish has had, for logs and status reports.
 
-use std::fmt;
-
 use model::{Class, FourCc, Frame, Kind};
 
 use crate::codec::codec_name;
@@ -10,7 +8,8 @@ use crate::multitrack::parts;
 use crate::verdict::slot;
 
 /// An audio or video track. It is displayed as "audio track 0 (G.711 A-law)".
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{} track {id} ({})", self.kind_name(), codec_name(*codec))]
 pub struct Track {
     /// Audio or video.
     pub kind: Kind,
@@ -29,13 +28,6 @@ impl Track {
             Kind::Video => "video",
             Kind::Data => "data",
         }
-    }
-}
-
-impl fmt::Display for Track {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (kind, codec) = (self.kind_name(), codec_name(self.codec));
-        write!(f, "{kind} track {} ({codec})", self.id)
     }
 }
 

@@ -1,7 +1,5 @@
 //! What groups and their members are called on the wire.
 
-use std::fmt;
-
 use rtmfp::crypto::identity::Discriminator;
 use sha2::{Digest as _, Sha256};
 
@@ -9,11 +7,19 @@ use sha2::{Digest as _, Sha256};
 pub type PeerId = rtmfp::crypto::identity::Fingerprint;
 
 /// The hash of a groupspec's identifying part. It is all that servers know of a group.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug,
+)]
+#[display("{}", hex::encode(_0))]
+#[debug("{}", hex::encode(_0))]
 pub struct GroupId(pub [u8; 32]);
 
 /// A member's place on the ring of its group (`NetGroup.convertPeerIDToGroupAddress`).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(
+    Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display, derive_more::Debug,
+)]
+#[display("{}", hex::encode(_0))]
+#[debug("{}", hex::encode(_0))]
 pub struct GroupAddress(pub [u8; 32]);
 
 impl GroupId {
@@ -63,30 +69,6 @@ impl GroupAddress {
             .iter()
             .take(8)
             .fold(0, |top, byte| top << 8 | u64::from(*byte))
-    }
-}
-
-impl fmt::Display for GroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
-    }
-}
-
-impl fmt::Debug for GroupId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
-    }
-}
-
-impl fmt::Display for GroupAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
-    }
-}
-
-impl fmt::Debug for GroupAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(self.0))
     }
 }
 

@@ -41,16 +41,12 @@ pub(crate) const MESSAGE_MAX: usize = DATAGRAM_MAX - 4 - 2 - 3 - 3 - TAG_LEN - 1
 const _: () = assert!(5 + 8 + 16 + FRAGMENT_MAX <= MESSAGE_MAX);
 
 /// The keys of a group.
+#[derive(derive_more::Debug)]
+#[debug("Seal")]
 pub(crate) struct Seal {
     tags: Hmac<Sha256>,
     stream: Aes128,
     suite: FlashSuite,
-}
-
-impl std::fmt::Debug for Seal {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Seal").finish_non_exhaustive()
-    }
 }
 
 impl Seal {

@@ -160,36 +160,27 @@ pub struct GroupSpec {
 }
 
 /// Why a text is not a groupspec.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotAGroupSpec {
     /// It does not begin with `G:`.
+    #[error("a groupspec begins with G:")]
     Prefix,
     /// It is longer than [`SPEC_MAX`].
+    #[error("a groupspec has at most {SPEC_MAX} characters")]
     TooLong,
     /// It has something else than pairs of hexadecimal digits.
+    #[error("a groupspec consists of pairs of hexadecimal digits")]
     Digits,
     /// An option is incomplete, or the marker is missing.
+    #[error("the groupspec is incomplete")]
     Truncated,
     /// An option has a value that it cannot have.
+    #[error("option {kind:#04x} of the groupspec is invalid")]
     Value {
         /// The option's type.
         kind: u64,
     },
 }
-
-impl fmt::Display for NotAGroupSpec {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Prefix => f.write_str("a groupspec begins with G:"),
-            Self::TooLong => write!(f, "a groupspec has at most {SPEC_MAX} characters"),
-            Self::Digits => f.write_str("a groupspec consists of pairs of hexadecimal digits"),
-            Self::Truncated => f.write_str("the groupspec is incomplete"),
-            Self::Value { kind } => write!(f, "option {kind:#04x} of the groupspec is invalid"),
-        }
-    }
-}
-
-impl std::error::Error for NotAGroupSpec {}
 
 impl GroupSpec {
     /// The group's ID.

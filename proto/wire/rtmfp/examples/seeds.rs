@@ -306,7 +306,7 @@ fn one_session(seed: u64) -> Vec<u8> {
         let mut buffer = [0; 1200];
         for _ in 0..4 {
             for end in [&mut near, &mut far] {
-                if end.next_deadline().is_some_and(|due| due.at <= now) {
+                if end.next_deadline().is_some_and(|due| due <= now) {
                     end.handle_timeout(now);
                 }
             }

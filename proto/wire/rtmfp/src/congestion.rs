@@ -124,12 +124,6 @@ impl Congestion {
         self.window
     }
 
-    /// Below this many bytes, the window grows as in slow start.
-    #[must_use]
-    pub const fn threshold(&self) -> u64 {
-        self.threshold
-    }
-
     /// Whether user data may be sent with `outstanding` bytes in flight. `near`: the peer is
     /// [`NEAR`](crate::round_trip::NEAR).
     #[must_use]
@@ -253,16 +247,6 @@ impl Congestion {
     }
 }
 
-/// Time-critical traffic of other sessions (§3.5.2.1). The owner of the sessions keeps one
-/// value for all of them.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Neighbours {
-    /// When any session last sent time-critical data.
-    pub sent: Option<Instant>,
-    /// When another session last received time-critical data.
-    pub received: Option<Instant>,
-}
-
 /// Whether `at` is within [`TIME_CRITICAL_FOR`] of `now`.
 #[must_use]
 pub fn is_recent(at: Option<Instant>, now: Instant) -> bool {
@@ -373,7 +357,7 @@ mod tests {
             let mut congestion = Congestion::default();
             congestion.handle_news(lost(outstanding, 7), around, 50);
             assert_eq!(congestion.window(), rest, "{outstanding} {around:?}");
-            assert_eq!(congestion.threshold(), rest);
+            assert_eq!(congestion.threshold, rest);
         }
     }
 

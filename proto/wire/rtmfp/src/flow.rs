@@ -12,8 +12,6 @@ mod receive;
 mod seen;
 mod send;
 
-use std::fmt;
-
 pub use fragment::Payload;
 pub(crate) use outstanding::{Lost, Outstanding};
 pub use receive::{Delivered, Order};
@@ -21,24 +19,14 @@ pub(crate) use receive::{End, Receive};
 pub(crate) use send::{Filled, Send};
 
 /// A sending flow. This end assigns the number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("sending flow {_0}")]
 pub struct SendId(pub u64);
 
-impl fmt::Display for SendId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "sending flow {}", self.0)
-    }
-}
-
 /// A receiving flow. The far end assigns the number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, derive_more::Display)]
+#[display("receiving flow {_0}")]
 pub struct ReceiveId(pub u64);
-
-impl fmt::Display for ReceiveId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "receiving flow {}", self.0)
-    }
-}
 
 /// A message of a flow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -59,14 +47,8 @@ pub struct Options {
 pub struct SendStats {
     /// Messages that were acknowledged completely.
     pub delivered: u64,
-    /// Messages that were abandoned, by their deadline or by a call.
-    pub abandoned: u64,
     /// Bytes of the messages that wait or are in flight.
     pub queued_bytes: usize,
-    /// Bytes in flight, including chunk headers.
-    pub outstanding_bytes: u64,
-    /// Fragments that were retransmitted.
-    pub resent: u64,
 }
 
 /// Order in which the flows of a session are sent. A flow has the priority of its next message;

@@ -38,4 +38,4 @@ pub mod tc;
 pub mod vlu;
 pub mod wire;
 
-pub use error::{Blame, Error};
+pub use error::Error;

@@ -93,9 +93,6 @@ pub const CANDIDATES_MAX: usize = 24;
 /// them.
 pub const STARTUP_QUEUE_MAX: usize = 256;
 
-/// Addresses that a peer may report of itself.
-pub const REPORTED_MAX: usize = 16;
-
 /// How long an accepted session may remain without a packet that proves that the initiator has
 /// its keys. Initiators send one at once.
 pub const HALF_OPEN_FOR: Duration = Duration::from_secs(20);

@@ -87,12 +87,6 @@ impl RoundTrip {
         recent > self.least.saturating_add(margin)
     }
 
-    /// Its mean deviation.
-    #[must_use]
-    pub const fn variance(&self) -> Duration {
-        self.variance
-    }
-
     /// The effective retransmission timeout, including backoff.
     #[must_use]
     pub const fn timeout(&self) -> Duration {
@@ -179,7 +173,7 @@ mod tests {
         assert_eq!(trip.timeout(), Duration::from_millis(500));
         trip.handle_sample(Duration::from_millis(180));
         assert_eq!(trip.smoothed(), Some(Duration::from_millis(110)));
-        assert_eq!(trip.variance(), Duration::from_micros(57_500));
+        assert_eq!(trip.variance, Duration::from_micros(57_500));
         trip.back_off();
         assert_eq!(trip.timeout(), Duration::from_millis(540) * 14_142 / 10_000);
         for _ in 0..20 {

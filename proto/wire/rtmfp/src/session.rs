@@ -41,7 +41,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use crate::congestion::{Congestion, Neighbours};
+use crate::congestion::Congestion;
 use crate::flow::{Outstanding, Priority, Receive, Send};
 use crate::limits;
 use crate::packet::Mode;
@@ -49,7 +49,7 @@ use crate::reassembly::Reassembly;
 use crate::round_trip::RoundTrip;
 
 use clock::Clock;
-pub use config::{Compatibility, Config};
+pub use config::Config;
 pub use event::{Closed, Event};
 pub use flows::Refused;
 use mobility::Mobility;
@@ -64,22 +64,11 @@ pub struct Transmit {
     pub len: usize,
 }
 
-/// When to call [`Session::handle_timeout`], and why.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Deadline {
-    /// The time.
-    pub at: Instant,
-    /// What is due, for diagnostics.
-    pub reason: &'static str,
-}
-
 /// Counters of a session.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Packets written.
     pub packets_sent: u64,
-    /// Bytes of packets written.
-    pub bytes_sent: u64,
     /// Packets received.
     pub packets_received: u64,
     /// Bytes of packets received.
@@ -90,10 +79,6 @@ pub struct Stats {
     pub chunks_ignored: u64,
     /// Fragments of flows that were dropped because a buffer was full.
     pub fragments_dropped: u64,
-    /// Fragments that were detected as lost.
-    pub fragments_lost: u64,
-    /// Retransmission timeouts with data in flight.
-    pub timeouts: u64,
 }
 
 /// §3.5.5.
@@ -174,9 +159,7 @@ pub struct Session {
     /// Packets that were sent in fragments.
     fragmented: u64,
     reassembly: Reassembly<()>,
-    neighbours: Neighbours,
     critical_sent: Option<Instant>,
-    critical_received: Option<Instant>,
     yield_asked: Option<Instant>,
     events: VecDeque<Event>,
     stats: Stats,
@@ -235,9 +218,7 @@ impl Session {
             close_ack_due: false,
             mobility: Mobility::new(secret, now),
             reassembly: reassembly(),
-            neighbours: Neighbours::default(),
             critical_sent: None,
-            critical_received: None,
             yield_asked: None,
             events: VecDeque::new(),
             stats: Stats::default(),
@@ -343,22 +324,6 @@ impl Session {
     #[must_use]
     pub const fn in_flight(&self) -> (u64, u64) {
         (self.congestion.window(), self.outstanding.bytes())
-    }
-
-    /// When this session last sent and received time-critical data, for the [`Neighbours`] of
-    /// others.
-    #[must_use]
-    pub const fn time_critical(&self) -> Neighbours {
-        Neighbours {
-            sent: self.critical_sent,
-            received: self.critical_received,
-        }
-    }
-
-    /// Sets the time-critical traffic of other sessions. Optional: without it, this session
-    /// neither yields to them nor asks others to yield.
-    pub const fn set_neighbours(&mut self, neighbours: Neighbours) {
-        self.neighbours = neighbours;
     }
 
     /// Sets after how long a silence of the far end the session is lost.

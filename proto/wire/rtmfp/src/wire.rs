@@ -1,7 +1,5 @@
 //! Reading from a slice and writing into a buffer.
 
-use std::fmt;
-
 use crate::vlu;
 
 /// The unread part of a slice. Each method reads from the front, or returns `None` and reads
@@ -94,16 +92,9 @@ impl<'a> Reader<'a> {
 }
 
 /// The buffer is too short.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("no room left in the packet")]
 pub struct NoRoom;
-
-impl fmt::Display for NoRoom {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("no room left in the packet")
-    }
-}
-
-impl std::error::Error for NoRoom {}
 
 /// Writes into a buffer of the caller.
 #[derive(Debug)]

@@ -84,5 +84,5 @@ pub mod message;
 mod window;
 
 pub use carrier::Carrier;
-pub use error::{Blame, Error};
+pub use error::Error;
 pub use message::{Message, MessageKind, StreamId, UserControl};

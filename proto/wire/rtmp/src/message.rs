@@ -38,6 +38,21 @@ pub enum MessageKind {
 }
 
 impl MessageKind {
+    /// The kind of frame that such a message carries. `None` for commands, shared objects and user control.
+    #[must_use]
+    pub const fn frame(self) -> Option<model::Kind> {
+        match self {
+            Self::Audio => Some(model::Kind::Audio),
+            Self::Video => Some(model::Kind::Video),
+            Self::DataAmf0 | Self::DataAmf3 => Some(model::Kind::Data),
+            Self::UserControl
+            | Self::CommandAmf0
+            | Self::CommandAmf3
+            | Self::SharedObjectAmf0
+            | Self::SharedObjectAmf3 => None,
+        }
+    }
+
     /// The message type id on the wire.
     #[must_use]
     pub const fn type_id(self) -> u8 {

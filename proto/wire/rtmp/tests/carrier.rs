@@ -4,7 +4,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use selvage_rtmp as rtmp;
 
 use rtmp::handshake::{Kind, Scheme};
-use rtmp::{Blame, Carrier, Error, Message, MessageKind, StreamId, UserControl, limits};
+use rtmp::{Carrier, Error, Message, MessageKind, StreamId, UserControl, limits};
 
 /// Two carriers and what is under way between them.
 struct Pair {
@@ -180,7 +180,6 @@ fn a_chunk_size_out_of_range_ends_the_connection() {
             give(&mut carrier, &control(1, &size.to_be_bytes())),
             Err(error)
         );
-        assert_eq!(error.blame(), Blame::PeerMisbehaved);
         assert_eq!(give(&mut carrier, &[]), Err(error), "an error is final");
     }
     let mut carrier = rtmp::fuzzing::opened();
@@ -339,7 +338,6 @@ fn a_message_too_long_for_the_format_is_counted_and_dropped() {
 fn an_encrypted_client_is_unsupported_and_does_not_misbehave() {
     let error = give(&mut Carrier::server(1), &[6]).unwrap_err();
     assert_eq!(error, Error::Encrypted { version: 6 });
-    assert_eq!(error.blame(), Blame::PeerIncompatible);
 }
 
 #[test]

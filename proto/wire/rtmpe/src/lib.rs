@@ -38,6 +38,8 @@ pub enum Error {
 }
 
 /// One direction of a connection.
+#[derive(derive_more::Debug)]
+#[debug("Cipher")]
 pub struct Cipher(Rc4);
 
 /// Both directions of a connection.
@@ -47,12 +49,6 @@ pub struct Ciphers {
     pub from_client: Cipher,
     /// Enciphers what the client gets after S2.
     pub to_client: Cipher,
-}
-
-impl std::fmt::Debug for Cipher {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cipher").finish_non_exhaustive()
-    }
 }
 
 impl Cipher {

@@ -183,12 +183,6 @@ impl ClientSession {
         self.phase == Phase::Connected
     }
 
-    /// Whether the session is over.
-    #[must_use]
-    pub fn is_closed(&self) -> bool {
-        self.phase == Phase::Closed
-    }
-
     /// Ends the session: closes every stream, then emits `Closed`.
     pub fn close(&mut self) {
         if self.phase == Phase::Connected {

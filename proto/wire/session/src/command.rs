@@ -102,16 +102,7 @@ impl Command {
 
 /// Whether messages of this kind are commands.
 pub(crate) const fn is_command(kind: MessageKind) -> bool {
-    match kind {
-        MessageKind::CommandAmf0 | MessageKind::CommandAmf3 => true,
-        MessageKind::UserControl
-        | MessageKind::Audio
-        | MessageKind::Video
-        | MessageKind::DataAmf3
-        | MessageKind::SharedObjectAmf3
-        | MessageKind::DataAmf0
-        | MessageKind::SharedObjectAmf0 => false,
-    }
+    matches!(kind, MessageKind::CommandAmf0 | MessageKind::CommandAmf3)
 }
 
 /// Skips the encoding selector of type 17. Only selector 0 exists; a body that begins otherwise
@@ -181,27 +172,5 @@ pub(crate) fn whole(number: f64) -> Option<u32> {
 
 /// Whether a value exists only in AMF3. The AMF0 writer embeds such values as AMF3.
 fn needs_amf3(value: &Value) -> bool {
-    match value {
-        Value::ByteArray(_) | Value::Vector(_) | Value::Dictionary(_) => true,
-        Value::EcmaArray(array) => {
-            !array.dense.is_empty() || array.pairs.iter().any(|(_, v)| needs_amf3(v))
-        }
-        Value::TypedObject(object) => {
-            let traits = object.sealed > 0 || object.dynamic || object.external.is_some();
-            traits || object.pairs.iter().any(|(_, v)| needs_amf3(v))
-        }
-        Value::Object(pairs) => pairs.iter().any(|(_, v)| needs_amf3(v)),
-        Value::StrictArray(values) => values.iter().any(needs_amf3),
-        Value::Undefined
-        | Value::Null
-        | Value::Boolean(_)
-        | Value::Number(_)
-        | Value::Integer(_)
-        | Value::String(_)
-        | Value::Date { .. }
-        | Value::XmlDocument(_)
-        | Value::Xml(_)
-        | Value::Unsupported
-        | Value::Reference(_) => false,
-    }
+    value.is_of_amf3() || value.children().any(needs_amf3)
 }

@@ -49,7 +49,7 @@ fn one_session(input: &mut Input<'_>, now: &mut Instant) {
             return;
         };
         let result = operate(operation, input, &mut session, &mut books, now);
-        let over = result.is_err_and(|error| error.is_fatal());
+        let over = result.is_err_and(|error| !matches!(error, crate::Error::ApiMisuse(_)));
         books.drain(&mut session);
         if over {
             assert!(session.is_closed(), "a fatal error ends the session");

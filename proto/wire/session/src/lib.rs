@@ -27,8 +27,8 @@
 //!    its outputs are queued behind the others.
 //! 4. Wait until [`ServerSession::deadline`] or the next input, whichever comes first.
 //!
-//! The session is over after [`Event::Closed`] or after an error that [is
-//! fatal](Error::is_fatal): write what is queued, close the connection, and release what its
+//! The session is over after [`Event::Closed`] or after an error other than
+//! [`Error::ApiMisuse`]: write what is queued, close the connection, and release what its
 //! streams held. A closed session ignores all further input.
 //!
 //! # Requests and replies

@@ -95,17 +95,6 @@ pub enum Code {
 }
 
 impl Code {
-    const ALL: [Self; 8] = [
-        Self::Unavailable,
-        Self::Undecided,
-        Self::NoWriteAccess,
-        Self::TooFast,
-        Self::WrongType,
-        Self::BadRequest,
-        Self::Limit,
-        Self::Unsupported,
-    ];
-
     /// The code on the wire.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
@@ -119,12 +108,6 @@ impl Code {
             Self::Limit => "SharedObject.ObjectCreationFailed",
             Self::Unsupported => "SharedObject.Unsupported",
         }
-    }
-
-    /// Reads a code on the wire.
-    #[must_use]
-    pub fn parse(text: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|code| code.as_str() == text)
     }
 
     /// The result of a call that is refused with this code.
@@ -302,7 +285,7 @@ pub fn check_share(
         bytes: OBJECT_VALUE_BYTES_MAX,
     };
     let fits = item.0.len() <= bytes && Decoder::with_limits(&item.0, limits).next_value().is_ok();
-    fits.then_some(()).ok_or_else(|| {
+    fits.ok_or_else(|| {
         format!("The access rule allows items of at most {bytes} bytes and {values} values.")
     })
 }

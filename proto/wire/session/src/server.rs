@@ -434,16 +434,10 @@ impl ServerSession {
 }
 
 const fn is_object(kind: MessageKind) -> bool {
-    match kind {
-        MessageKind::SharedObjectAmf0 | MessageKind::SharedObjectAmf3 => true,
-        MessageKind::UserControl
-        | MessageKind::Audio
-        | MessageKind::Video
-        | MessageKind::DataAmf3
-        | MessageKind::CommandAmf3
-        | MessageKind::DataAmf0
-        | MessageKind::CommandAmf0 => false,
-    }
+    matches!(
+        kind,
+        MessageKind::SharedObjectAmf0 | MessageKind::SharedObjectAmf3
+    )
 }
 
 /// Whether a request takes this kind of reply.

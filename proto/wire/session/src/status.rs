@@ -146,12 +146,6 @@ table! {
 }
 
 impl Code {
-    /// Parses a code. Returns `None` if it is none of ours.
-    #[must_use]
-    pub fn from_text(text: &str) -> Option<Self> {
-        Self::ALL.iter().copied().find(|code| code.as_str() == text)
-    }
-
     /// The text for a stream's name.
     #[must_use]
     pub fn description(self, name: &str) -> String {
@@ -251,11 +245,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_is_unique_and_found_by_its_text() {
-        for code in Code::ALL {
-            assert_eq!(Code::from_text(code.as_str()), Some(*code));
-        }
-        assert_eq!(Code::from_text("NetStream.Nonsense"), None);
+    fn every_code_is_unique() {
+        let texts: std::collections::BTreeSet<_> =
+            Code::ALL.iter().map(|code| code.as_str()).collect();
+        assert_eq!(texts.len(), Code::ALL.len());
     }
 
     #[test]

@@ -1,9 +1,8 @@
 //! Why a listener refuses a call.
 
-use std::fmt;
-
 /// A rejection reason as libsrt numbers it: SRT's own below 1000, those of access control from 1000.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{} (SRT reason {})", self.text(), _0)]
 pub struct Reason(pub u32);
 
 macro_rules! reasons {
@@ -74,11 +73,5 @@ impl Reason {
             REFUSALS..0x8000_0000 => Some(Self(kind - REFUSALS)),
             _ => None,
         }
-    }
-}
-
-impl fmt::Display for Reason {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} (SRT reason {})", self.text(), self.0)
     }
 }

@@ -19,7 +19,6 @@ use tokio::sync::watch;
 use tokio_rustls::TlsAcceptor;
 
 use super::frames::{DATA, END, END_HEADERS, Frames, HEADERS, OK, PREFACE};
-use crate::http::here;
 use crate::stream::{FRAME_RATE, Synthetic, Tracks};
 use crate::wall_micros;
 use cli_exit as exit;
@@ -66,7 +65,7 @@ struct Newest {
 pub(crate) fn main(flags: &Flags) -> ExitCode {
     let ended = tokio::runtime::Runtime::new().and_then(|it| it.block_on(run(flags)));
     let Err(source) = ended;
-    exit::report(Err(here("the floor has failed", source)))
+    exit::report(Err(exit::Failure::here("the floor has failed", source)))
 }
 
 async fn run(flags: &Flags) -> io::Result<!> {

@@ -1,6 +1,5 @@
 //! What this origin remembers of the segments in the object store.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,9 +27,11 @@ pub struct Listed {
 }
 
 /// Why a list is not up to date.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub enum Problem {
+    #[display("the object store takes too long")]
     Slow,
+    #[display("{_0}")]
     Failed(Arc<str>),
 }
 
@@ -50,15 +51,6 @@ struct Known {
     whole: Option<(Instant, Option<u64>)>,
     /// What this origin has uploaded since the store was asked.
     uploaded: Vec<Segment>,
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Slow => f.write_str("the object store takes too long"),
-            Self::Failed(why) => f.write_str(why),
-        }
-    }
 }
 
 impl Bucket {

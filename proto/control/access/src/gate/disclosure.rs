@@ -22,7 +22,8 @@ pub struct Disclosure {
 }
 
 /// The secrets that a client has presented to a script.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("Redaction")]
 pub struct Redaction(Vec<String>);
 
 /// What stands for a secret.
@@ -184,11 +185,5 @@ impl Redaction {
             false => word,
         });
         words.collect::<Vec<_>>().join(" ").replace('\0', CONCEALED)
-    }
-}
-
-impl std::fmt::Debug for Redaction {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Redaction")
     }
 }

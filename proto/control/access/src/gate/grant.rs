@@ -1,6 +1,5 @@
 //! Grants: the proof that the gate has allowed something.
 
-use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
@@ -14,6 +13,8 @@ use crate::{AtOnce, Key, Refused, Verb};
 
 /// The right to do the action `A`. Only the gate makes one, and everything that opens a stream, a recording or shared
 /// objects takes one.
+#[derive(derive_more::Debug)]
+#[debug("Grant({:?})", granted.terms.stream)]
 pub struct Grant<A> {
     pub(super) granted: Box<Granted>,
     action: PhantomData<fn() -> A>,
@@ -294,13 +295,5 @@ impl Grant<Play> {
     #[must_use]
     pub fn sharing(&self) -> Sharing {
         self.granted.terms.sharing
-    }
-}
-
-impl<A> fmt::Debug for Grant<A> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut shown = f.debug_struct("Grant");
-        shown.field("stream", &self.granted.terms.stream);
-        shown.finish_non_exhaustive()
     }
 }

@@ -14,14 +14,9 @@ use crate::pass;
 const WRONG_PASS: &str = "This address has expired. Open the link that you were given.";
 
 /// The secrets of the channels that have passes.
-#[derive(Default)]
+#[derive(Default, derive_more::Debug)]
+#[debug("{:?}", _0.keys())]
 pub(super) struct Secrets(BTreeMap<ChannelName, Hash>);
-
-impl std::fmt::Debug for Secrets {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.keys().fmt(f)
-    }
-}
 
 impl Gate {
     /// Sets the secret of a channel's passes, or turns them off for `None`. Returns whether grants must be reviewed.

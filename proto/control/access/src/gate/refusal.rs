@@ -1,9 +1,8 @@
 //! Why a request is refused, or a grant has ended.
 
-use std::fmt;
-
 /// A refusal. Its text is for the client and the log, and has no secret.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, derive_more::Display)]
+#[display("{text}")]
 pub struct Refusal {
     /// The kind, which protocols map to their status codes.
     pub cause: Cause,
@@ -64,11 +63,5 @@ impl Cause {
     /// Whether such a refusal tells the client that its secrets are wrong.
     pub(super) const fn may_be_guess(self) -> bool {
         matches!(self, Self::Denied | Self::NoLogin)
-    }
-}
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }

@@ -39,9 +39,7 @@ impl ScriptAccess {
             // A stream key or the webhook has named a stream in another application.
             false => folders(list).next().is_some(),
         };
-        is_allowed
-            .then_some(())
-            .ok_or_else(|| Refusal::new(Cause::Denied, "script_denied", why))
+        is_allowed.ok_or_else(|| Refusal::new(Cause::Denied, "script_denied", why))
     }
 
     /// The folders that both the rules and the script allow.

@@ -21,7 +21,7 @@ pub(crate) trait InPath: fmt::Display + Sized {
 }
 
 /// A stream, such as `live/a`.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::Display)]
 pub struct StreamPath(pub String);
 
 /// The ID of a broadcast; `None` for the latest one.
@@ -52,12 +52,6 @@ impl InPath for ChannelName {
 impl From<&str> for StreamPath {
     fn from(path: &str) -> Self {
         Self(path.to_owned())
-    }
-}
-
-impl fmt::Display for StreamPath {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -67,7 +67,7 @@ impl Collector {
     /// Returns false, and leaves the frame out, if the clip ends before it: it is full, or the format changes.
     pub fn push(&mut self, frame: &Frame) -> bool {
         let is_metadata = (frame.kind, frame.class) == (Kind::Data, Class::Config)
-            && frame.slot == flv::slot_of(b"onMetaData");
+            && frame.slot == flv::METADATA_SLOT;
         if is_metadata && self.frames.iter().all(|it| it.kind != Kind::Video) {
             self.presentation = Presentation::in_force(std::slice::from_ref(frame));
         }

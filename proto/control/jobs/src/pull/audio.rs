@@ -319,7 +319,7 @@ impl Audio {
             });
             amf::amf0::write_all(&[values.first()?.clone(), Value::ecma_array(pairs)]).ok()
         };
-        let is_metadata = frame.class == Class::Config && frame.slot == flv::slot_of(b"onMetaData");
+        let is_metadata = frame.class == Class::Config && frame.slot == flv::METADATA_SLOT;
         match is_metadata.then(rewrite).flatten() {
             Some(payload) => Frame { payload, ..frame },
             None => frame,

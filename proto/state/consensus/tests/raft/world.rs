@@ -290,7 +290,7 @@ impl World {
     }
 
     pub fn propose(&mut self, number: u64, data: impl Into<Bytes>) -> Result<(), Error> {
-        let result = self.node(number).handle_proposal(data.into());
+        let result = self.node(number).handle_proposals([data.into()]);
         self.take(number);
         result
     }

@@ -317,19 +317,25 @@ pub enum ClaimOutcome {
 }
 
 /// A protocol violation by an origin. The shell ends the attachment.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misbehaviour {
     /// It sent other messages before [`Attached`](crate::wire::ToEdge::Attached).
+    #[error("the origin sent a message before it attached the edge")]
     NotAttached,
     /// It attached the edge twice.
+    #[error("the origin attached the edge twice")]
     AttachedTwice,
     /// Its state is older than what the edge has seen.
+    #[error("the origin's state is older than what the edge has seen")]
     Behind,
     /// It exceeded a limit.
+    #[error("the origin exceeded a limit")]
     TooMuch,
     /// It answered a barrier that was not requested.
+    #[error("the origin answered barrier {0}, which was not requested")]
     UnknownBarrier(u64),
     /// It answered a request with an answer of another kind.
+    #[error("the origin answered request {seq} of session {session} with what is no answer to it")]
     WrongAnswer {
         /// The session of the request.
         session: SessionId,
@@ -337,28 +343,3 @@ pub enum Misbehaviour {
         seq: u64,
     },
 }
-
-impl std::fmt::Display for Misbehaviour {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotAttached => {
-                f.write_str("the origin sent a message before it attached the edge")
-            }
-            Self::AttachedTwice => f.write_str("the origin attached the edge twice"),
-            Self::Behind => f.write_str("the origin's state is older than what the edge has seen"),
-            Self::TooMuch => f.write_str("the origin exceeded a limit"),
-            Self::UnknownBarrier(id) => {
-                write!(
-                    f,
-                    "the origin answered barrier {id}, which was not requested"
-                )
-            }
-            Self::WrongAnswer { session, seq } => write!(
-                f,
-                "the origin answered request {seq} of session {session} with what is no answer to it"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for Misbehaviour {}

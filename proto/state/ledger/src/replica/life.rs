@@ -17,29 +17,13 @@ use crate::limits::PART_BYTES;
 use crate::name::{Coverage, LogName};
 use crate::wire::ToOrigin;
 
-/// Pseudo-random numbers from a seed (SplitMix64).
-#[derive(Debug)]
-pub(super) struct Random(u64);
-
-impl Random {
-    pub(super) fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    pub(super) fn draw(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-
-    /// The first session of a life of an edge, its own. The IDs of the others are counted from it.
-    pub(super) fn family(&mut self, prefix: Option<u32>) -> SessionId {
-        let random = u128::from(self.draw());
-        // A life counts its sessions in the bits below.
-        SessionId(prefix.map_or(random << 64, |it| u128::from(it) << 96 | random >> 8 << 40))
-    }
+/// The first session of a life of an edge, its own. The IDs of the others are counted from it.
+pub(super) fn family(random: &mut model::SplitMix, prefix: Option<u32>) -> SessionId {
+    let random = u128::from(random.draw());
+    // A life counts its sessions in the bits below.
+    SessionId(prefix.map_or(random << 64, |prefix| {
+        u128::from(prefix) << 96 | random >> 8 << 40
+    }))
 }
 
 /// Takes a part of the report before the attachment, if all of it is too long for one message.
@@ -239,7 +223,7 @@ impl Replica {
         self.registered = false;
         self.timers.cancel(&Timer::Register);
         self.drop_session(self.own);
-        self.own = self.random.family(self.setup.session_prefix);
+        self.own = family(&mut self.random, self.setup.session_prefix);
         self.begun = 0;
         let own = self.own;
         self.sessions.insert(own, Session::new(false, None, 1));

@@ -76,35 +76,11 @@ fn plain_values(list: &SlotValue, work_ns: &mut u64) -> Option<usize> {
 
 /// Counts as the decoder does for its limit; `None` unless the value is plain.
 fn count_values(value: &Value) -> Option<usize> {
-    let in_pairs = || {
-        let pairs = value.pairs()?.iter();
-        pairs.map(|it| count_values(&it.1)).sum::<Option<usize>>()
-    };
-    let inner = match value {
-        Value::StrictArray(items) => items.iter().map(count_values).sum::<Option<usize>>()?,
-        Value::Object(_) => in_pairs()?,
-        Value::EcmaArray(array) if array.dense.is_empty() => in_pairs()?,
-        Value::TypedObject(it) if it.sealed == 0 && !it.dynamic && it.external.is_none() => {
-            in_pairs()?
-        }
-        Value::EcmaArray(_)
-        | Value::TypedObject(_)
-        | Value::Vector(_)
-        | Value::Dictionary(_)
-        | Value::Reference(_) => return None,
-        Value::Undefined
-        | Value::Null
-        | Value::Boolean(_)
-        | Value::Number(_)
-        | Value::Integer(_)
-        | Value::String(_)
-        | Value::Date { .. }
-        | Value::XmlDocument(_)
-        | Value::Xml(_)
-        | Value::ByteArray(_)
-        | Value::Unsupported => 0,
-    };
-    Some(1 + inner)
+    let is_refused = value.is_of_amf3() && !matches!(value, Value::ByteArray(_));
+    if is_refused || matches!(value, Value::Reference(_)) {
+        return None;
+    }
+    Some(1 + value.children().map(count_values).sum::<Option<usize>>()?)
 }
 
 #[cfg(test)]

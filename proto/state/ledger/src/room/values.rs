@@ -132,39 +132,7 @@ fn items_of(list: &Value) -> Option<Vec<Value>> {
 }
 
 fn has_cycle(value: &Value) -> bool {
-    use amf::value::Vector;
-    let in_pairs = || {
-        value
-            .pairs()
-            .into_iter()
-            .flatten()
-            .any(|it| has_cycle(&it.1))
-    };
-    match value {
-        Value::Reference(_) => true,
-        Value::StrictArray(items) => items.iter().any(has_cycle),
-        Value::EcmaArray(array) => in_pairs() || array.dense.iter().any(has_cycle),
-        Value::TypedObject(object) => in_pairs() || object.external.iter().any(has_cycle),
-        Value::Object(_) => in_pairs(),
-        Value::Vector(vector) => {
-            matches!(&**vector, Vector::Object(_, items, _) if items.iter().any(has_cycle))
-        }
-        Value::Dictionary(dictionary) => {
-            let mut entries = dictionary.entries.iter();
-            entries.any(|(key, value)| has_cycle(key) || has_cycle(value))
-        }
-        Value::Undefined
-        | Value::Null
-        | Value::Boolean(_)
-        | Value::Number(_)
-        | Value::Integer(_)
-        | Value::String(_)
-        | Value::Date { .. }
-        | Value::XmlDocument(_)
-        | Value::Xml(_)
-        | Value::ByteArray(_)
-        | Value::Unsupported => false,
-    }
+    matches!(value, Value::Reference(_)) || value.children().any(has_cycle)
 }
 
 pub(super) fn decode(value: &SlotValue) -> Option<Value> {

@@ -49,7 +49,7 @@ fn pictures_wait_for_a_key_frame_and_sound_does_not() {
     let mut backlog = Backlog::default();
     push(&mut backlog, Class::Config, 0);
     film(&mut backlog, 0, 2_000);
-    let mut view = View::join();
+    let mut view = View::default();
     assert_eq!(got(&mut view, &backlog), [(Class::Config, 1_900)]);
     film(&mut backlog, 2_000, 2_100);
     assert_eq!(got(&mut view, &backlog), [(Class::Audio, 2_000)]);
@@ -71,11 +71,11 @@ fn a_reader_joins_ten_seconds_behind_at_most_or_as_much_as_it_accepts() {
     film(&mut backlog, 100, 9_900);
     let begins = |mut view: View, backlog: &Backlog| got(&mut view, backlog).get(1).copied();
     let key = Some((Class::Key, 0));
-    assert_eq!(begins(View::join(), &backlog), key);
+    assert_eq!(begins(View::default(), &backlog), key);
     assert_eq!(begins(View::join_within(9_800), &backlog), key);
     assert_eq!(begins(View::join_within(9_700), &backlog), None);
     film(&mut backlog, 9_900, 10_200);
-    assert_eq!(begins(View::join(), &backlog), None);
+    assert_eq!(begins(View::default(), &backlog), None);
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_stream_that_has_no_key_frames_is_shown_without() {
     assert_eq!(got(&mut view, &backlog), shown);
     assert_eq!(backlog.key_frames_apart(), Some(10_100));
     // Who comes now is shown pictures at once.
-    let mut late = View::join();
+    let mut late = View::default();
     assert_eq!(got(&mut late, &backlog), [(Class::Config, 10_100)]);
     film(&mut backlog, 10_200, 10_300);
     assert_eq!(got(&mut late, &backlog).len(), 2);
@@ -111,7 +111,7 @@ fn an_edge_that_begins_to_receive_such_a_stream_waits_half_as_long() {
     film(&mut origin, 100, 7_000);
     let mut link = Cursor::join_within(5_000);
     let mut edge = Backlog::default();
-    let mut view = View::join();
+    let mut view = View::default();
     got(&mut view, &edge);
     let mut shown = Vec::new();
     for time in (7_000..13_000).step_by(100) {
@@ -142,7 +142,7 @@ fn rare_key_frames_are_waited_for_once_their_distance_is_known() {
         film(&mut backlog, group * 12_000 + 100, group * 12_000 + 12_000);
     }
     assert_eq!(backlog.key_frames_apart(), Some(12_000));
-    let mut view = View::join();
+    let mut view = View::default();
     got(&mut view, &backlog);
     film(&mut backlog, 36_000, 36_100);
     assert_eq!(got(&mut view, &backlog), [(Class::Audio, 36_000)]);
@@ -173,7 +173,7 @@ fn a_backlog_keeps_eight_seconds_and_what_its_payloads_were_read_into_is_free() 
 #[test]
 fn a_publish_that_ends_between_two_reads_is_for_those_who_waited() {
     let mut backlog = Backlog::default();
-    let (mut early, mut late) = (View::join(), View::join());
+    let (mut early, mut late) = (View::default(), View::default());
     assert_eq!(got(&mut early, &backlog), []);
     let published = [(Class::Key, 0), (Class::Delta, 100), (Class::Key, 200)];
     for (class, time) in published {

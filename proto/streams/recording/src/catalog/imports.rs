@@ -1,8 +1,6 @@
 //! An import stores its segments one at a time. The row names the newest import of a stream, so that an older one fails
 //! instead of mixing with it.
 
-use std::fmt;
-
 use model::{Epoch, RecordMode};
 
 use super::{Catalog, Rank, Recording};
@@ -22,26 +20,15 @@ pub enum ImportStep {
 }
 
 /// Why a segment of an import is refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportRefusal {
     /// The stream has a recording.
+    #[error("there is a recording of it. To replace it, delete it first")]
     Exists,
     /// The row names this import no longer.
+    #[error("this import has failed: another import, a publish or a deletion has replaced it")]
     Ended,
 }
-
-impl fmt::Display for ImportRefusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Exists => "there is a recording of it. To replace it, delete it first",
-            Self::Ended => {
-                "this import has failed: another import, a publish or a deletion has replaced it"
-            }
-        })
-    }
-}
-
-impl std::error::Error for ImportRefusal {}
 
 impl Recording {
     /// Whether the recording is an import that still runs, or was interrupted.
@@ -103,7 +90,7 @@ impl Catalog {
         let is_harmless = segment.mode != RecordMode::Replace
             || floor.keeps == segment.epoch
             || publishes.all(|it| it == segment.epoch);
-        is_harmless.then_some(()).ok_or(ImportRefusal::Exists)
+        is_harmless.ok_or(ImportRefusal::Exists)
     }
 
     /// The last segment of an import is stored.

@@ -10,6 +10,7 @@ use segment::mp4_file::Excerpt;
 
 use crate::limits::KEYS_MAX;
 use crate::metadata;
+use crate::metadata::seconds;
 
 /// Makes the head of an FLV file.
 #[derive(Clone, Debug, Default)]
@@ -165,11 +166,6 @@ fn is_in_flv(frame: &Frame) -> bool {
 
 fn is_metadata(frame: &Frame) -> bool {
     frame.kind == Kind::Data && frame.payload.starts_with(metadata::NAME)
-}
-
-#[allow(clippy::cast_precision_loss, reason = "doubles are all that AMF has")]
-fn seconds(ms: u64) -> Value {
-    Value::Number(ms as f64 / 1_000.0)
 }
 
 #[allow(clippy::cast_precision_loss, reason = "doubles are all that AMF has")]

@@ -1,7 +1,5 @@
 //! Decides whether the cluster can lose the disk of an origin.
 
-use std::fmt;
-
 /// What an origin says about its recordings.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Report {
@@ -18,19 +16,25 @@ pub struct Report {
 }
 
 /// Why no disk may be replaced now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Unsettled<'a> {
     /// This origin does not answer.
+    #[display("{_0} does not answer")]
     Silent(&'a str),
     /// See [`Report::is_failing`].
+    #[display("{_0} cannot write to its folder for recordings, or cannot read all of it")]
     Failing(&'a str),
     /// See [`Report::is_current`].
+    #[display("{_0} has not compared its recordings with the others yet")]
     Behind(&'a str),
     /// See [`Report::lost`].
+    #[display("{_0} recording segments are damaged and have no good copy: see selvage doctor")]
     Lost(u64),
     /// See [`Report::missing`].
+    #[display("{_0} copies of recording segments are missing")]
     Missing(u64),
     /// See [`Report::unverified`].
+    #[display("{_0} copies of recording segments are not verified yet")]
     Unverified(u64),
 }
 
@@ -50,31 +54,4 @@ pub fn unsettled<'a>(all: &[(&'a str, Option<Report>)]) -> Option<Unsettled<'a>>
         sum(|it| it.unverified).map(Unsettled::Unverified),
     ];
     reasons.into_iter().flatten().next()
-}
-
-impl fmt::Display for Unsettled<'_> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Silent(name) => write!(f, "{name} does not answer"),
-            Self::Failing(name) => write!(
-                f,
-                "{name} cannot write to its folder for recordings, or cannot read all of it"
-            ),
-            Self::Behind(name) => write!(
-                f,
-                "{name} has not compared its recordings with the others yet"
-            ),
-            Self::Lost(count) => write!(
-                f,
-                "{count} recording segments are damaged and have no good copy: see selvage doctor"
-            ),
-            Self::Missing(count) => write!(f, "{count} copies of recording segments are missing"),
-            Self::Unverified(count) => {
-                write!(
-                    f,
-                    "{count} copies of recording segments are not verified yet"
-                )
-            }
-        }
-    }
 }

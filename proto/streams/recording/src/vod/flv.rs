@@ -66,7 +66,9 @@ impl Scan {
                 Ok(Some(Part::Tag(tag))) => self.push(tag)?,
                 Ok(Some(Part::Gap(_))) => {}
                 Ok(None) => return Ok(()),
-                Err(::flv::Error::Unsupported(_)) => return Err(Unplayable::Encrypted),
+                Err(::flv::Error::FilteredTag | ::flv::Error::Version(_)) => {
+                    return Err(Unplayable::Encrypted);
+                }
                 Err(_) => return Err(Unplayable::Format),
             }
         }

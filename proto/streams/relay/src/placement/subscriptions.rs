@@ -53,20 +53,7 @@ pub(super) struct Subscription<T: Traces> {
 }
 
 impl<T: Traces> Placement<T> {
-    /// An output wants a stream. It is attached at once; `id` must be unique among the stream's
-    /// outputs.
-    pub fn subscribe(
-        &mut self,
-        key: StreamKey,
-        id: OutputId,
-        output: Arc<dyn Output<T>>,
-        span: Option<T::Span>,
-        now: Instant,
-    ) {
-        self.subscribe_with((key, Reach::Live), (id, output), span, now);
-    }
-
-    /// As [`Self::subscribe`], with or without the past.
+    /// An output wants a stream, with or without the past. The output is attached at once; `id` must be unique among the stream's outputs.
     pub fn subscribe_with(
         &mut self,
         wanted: (StreamKey, Reach),

@@ -155,8 +155,12 @@ impl Edge {
 
     fn watch(&mut self) -> Arc<Viewers> {
         let viewers = Arc::new(Viewers::default());
-        self.placement
-            .subscribe(key(), OutputId(1), viewers.clone(), None, self.now);
+        self.placement.subscribe_with(
+            (key(), crate::Reach::Live),
+            (OutputId(1), viewers.clone()),
+            None,
+            self.now,
+        );
         viewers
     }
 

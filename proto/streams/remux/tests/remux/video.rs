@@ -1,9 +1,9 @@
 //! Access units, key frames, parameter sets, losses and tables.
 
-use model::{Class, Kind, MediaTime};
+use model::Kind;
 use proptest::prelude::*;
 use selvage_remux::limits::FRAME_BYTES_MAX;
-use selvage_remux::{Notice, ts, video};
+use selvage_remux::{Notice, ts};
 
 use crate::muxer::{AUDIO, DELIMITER, DELTA, IDR, Muxer, VIDEO, adts, annex_b, picture, sets};
 use crate::{content, contents, media, pattern, polled, read, seeded, times};
@@ -183,21 +183,6 @@ fn a_frame_without_an_end_is_dropped_at_the_limit() {
         (reader.poll_notice(), reader.damaged()),
         (Some(Notice::TooLarge), 1)
     );
-}
-
-#[test]
-fn a_record_configures_key_frames_without_parameter_sets() {
-    let record = content(&read_units(&[&[sets()[0], sets()[1], IDR]])[1]);
-    let (mut builder, mut frames) = (video::Builder::new(video::Codec::H264), Vec::new());
-    builder.push([IDR].into_iter(), MediaTime(0), 0, &mut frames);
-    assert_eq!(builder.take_notice(), Some(Notice::NoParameterSets));
-    builder.configure(&record);
-    builder.push([IDR].into_iter(), MediaTime(40), 80, &mut frames);
-    assert_eq!(
-        (frames[0].class, content(&frames[0])),
-        (Class::Config, record)
-    );
-    assert_eq!(&frames[1].payload[..9], b"\x17\x01\0\0\x50\0\0\0\x0b");
 }
 
 proptest! {

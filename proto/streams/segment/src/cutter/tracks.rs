@@ -80,7 +80,7 @@ impl Tracks {
             let main = &mut self.main[medium];
             main.choose(track::id(frame));
             (main.is_announced, main.is_stale) = (true, true);
-        } else if frame.kind == Kind::Data && frame.slot == flv::slot_of(b"onMetaData") {
+        } else if frame.kind == Kind::Data && frame.slot == flv::METADATA_SLOT {
             self.has_metadata = true;
             let names = |key: &[u8]| frame.payload.windows(key.len()).any(|it| it == key);
             let Both([video, audio]) = &mut self.main;

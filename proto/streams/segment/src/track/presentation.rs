@@ -32,7 +32,7 @@ impl Presentation {
     /// Reads it from the `onMetaData` among these configurations.
     #[must_use]
     pub fn in_force(configs: &[Frame]) -> Self {
-        let own = (Kind::Data, Class::Config, flv::slot_of(b"onMetaData"));
+        let own = (Kind::Data, Class::Config, flv::METADATA_SLOT);
         let mut configs = configs.iter();
         let frame = configs.find(|it| (it.kind, it.class, it.slot) == own);
         let values = frame.and_then(|frame| amf::amf0::read_all(&frame.payload).ok());

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::hex;
-use crate::error::{Blame, Format, Table, Unwritable};
+use crate::error::{Format, Table, Unwritable};
 use crate::value::{Dictionary, EcmaArray, TypedObject, Vector};
 use crate::{Error, Value, amf0};
 use bytes::{Bytes, BytesMut};
@@ -165,7 +165,6 @@ fn a_name_has_at_most_65535_bytes() {
     );
     let error = written(&named(65_536)).unwrap_err();
     assert_eq!(error, Unwritable::NameTooLong(65_536).into());
-    assert_eq!(error.blame(), Blame::Caller);
 }
 
 #[test]
@@ -259,7 +258,6 @@ fn a_reference_without_a_target_is_refused() {
             index: 1
         }
     );
-    assert_eq!(error.blame(), Blame::Peer);
 }
 
 #[test]

@@ -22,12 +22,10 @@
 //! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
-use std::fmt;
-
 use bytes::{Buf, BytesMut};
 
 use super::{BACK_POINTER_LEN, FILE_HEADER_LEN, header_rest};
-use crate::error::{Error, Feature, Misbehaviour};
+use crate::error::Error;
 use crate::limits::{IN_FRONT_MAX, TAG_MAX};
 use crate::tag::{Header, Tag};
 
@@ -79,30 +77,20 @@ pub struct Gap {
 }
 
 /// A kind of damage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Damage {
     /// Data before the FLV header.
+    #[display("these bytes stand in front of the FLV file")]
     InFront,
     /// The data is not a complete tag.
+    #[display("the file is damaged here")]
     NoTag,
     /// The file ends within a tag.
+    #[display("the file ends in the middle of a tag")]
     CutShort,
     /// A tag is larger than [`TAG_MAX`], or its length is wrong.
+    #[display("a tag claims {_0} bytes here, at most {TAG_MAX} are accepted")]
     TooLarge(usize),
-}
-
-impl fmt::Display for Damage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InFront => f.write_str("these bytes stand in front of the FLV file"),
-            Self::NoTag => f.write_str("the file is damaged here"),
-            Self::CutShort => f.write_str("the file ends in the middle of a tag"),
-            Self::TooLarge(len) => write!(
-                f,
-                "a tag claims {len} bytes here, at most {TAG_MAX} are accepted"
-            ),
-        }
-    }
 }
 
 /// Whether a tag starts at the current position.
@@ -200,7 +188,7 @@ impl Repairer {
             return Ok(None);
         }
         if input.len() >= IN_FRONT_MAX || (end && !input.is_empty()) {
-            return Err(Error::PeerMisbehaved(Misbehaviour::NotFlv));
+            return Err(Error::NotFlv);
         }
         Ok(None)
     }
@@ -211,7 +199,7 @@ impl Repairer {
         };
         let header = Header::fields(bytes);
         if header.is_filtered() {
-            return Err(Error::Unsupported(Feature::FilteredTag));
+            return Err(Error::FilteredTag);
         }
         self.stream = header.stream;
         self.pointers_lie = !pointer;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use model::{Class, FourCc, Frame, Kind, MediaTime};
-use selvage_flv::{Error, Misbehaviour, frame, slot_of};
+use selvage_flv::{Error, frame, slot_of};
 
 fn string(text: &str) -> Vec<u8> {
     let len = u16::try_from(text.len()).unwrap();
@@ -113,7 +113,7 @@ fn other_data_is_delivered_once() {
 
 #[test]
 fn a_data_frame_without_a_name_is_the_publishers_fault() {
-    let unnamed = Err(Error::PeerMisbehaved(Misbehaviour::UnnamedDataFrame));
+    let unnamed = Err(Error::UnnamedDataFrame);
     let set = [&string("@setDataFrame")[..], ARRAY].concat();
     assert_eq!(frame(Kind::Data, MediaTime(0), set.into()), unnamed);
     let clear = string("@clearDataFrame");

@@ -4,9 +4,9 @@ use bytes::{Bytes, BytesMut};
 use model::Kind;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use selvage_flv::Error;
 use selvage_flv::file::{Reader, Tag, Writer};
 use selvage_flv::limits::{TAG_FORMAT_MAX, TAG_MAX};
-use selvage_flv::{Error, Feature, Limit, Misbehaviour};
 
 const HEADER: &[u8] = b"FLV\x01\x05\0\0\0\x09\0\0\0\0";
 
@@ -34,7 +34,7 @@ fn a_file_is_written_as_the_specification_lays_it_out() {
     let max = TAG_FORMAT_MAX;
     assert_eq!(
         Writer::around(9, 0, max + 1),
-        Err(Error::LimitExceeded(Limit::TagSize { len: max + 1, max }))
+        Err(Error::TagSize { len: max + 1, max })
     );
 }
 
@@ -73,36 +73,25 @@ fn the_extended_timestamp_is_the_high_byte() {
 
 #[test]
 fn invalid_files_are_refused_with_the_cause() {
-    assert_eq!(
-        read(b"GIF89a..."),
-        Err(Error::PeerMisbehaved(Misbehaviour::NotFlv))
-    );
-    assert_eq!(
-        read(b"FLV\x02\0\0\0\0\x09"),
-        Err(Error::Unsupported(Feature::Version(2)))
-    );
+    assert_eq!(read(b"GIF89a..."), Err(Error::NotFlv));
+    assert_eq!(read(b"FLV\x02\0\0\0\0\x09"), Err(Error::Version(2)));
     assert_eq!(
         read(b"FLV\x01\0\0\0\0\x08"),
-        Err(Error::PeerMisbehaved(Misbehaviour::ShortHeader {
-            claimed: 8
-        }))
+        Err(Error::ShortHeader { claimed: 8 })
     );
     assert!(matches!(
         read(b"FLV\x01\0\x7f\0\0\x08"),
-        Err(Error::LimitExceeded(Limit::HeaderSize { .. }))
+        Err(Error::HeaderSize { .. })
     ));
     let encrypted = [HEADER, b"\x29\0\0\0\0\0\0\0\0\0\0"].concat();
-    assert_eq!(
-        read(&encrypted),
-        Err(Error::Unsupported(Feature::FilteredTag))
-    );
+    assert_eq!(read(&encrypted), Err(Error::FilteredTag));
     let large = [HEADER, b"\x09\xff\xff\xff\0\0\0\0\0\0\0"].concat();
     assert_eq!(
         read(&large),
-        Err(Error::LimitExceeded(Limit::TagSize {
+        Err(Error::TagSize {
             len: TAG_FORMAT_MAX,
             max: TAG_MAX
-        }))
+        })
     );
 }
 

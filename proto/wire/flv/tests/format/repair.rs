@@ -5,9 +5,9 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
+use selvage_flv::Error;
 use selvage_flv::file::{Damage, Gap, Piece, Repairer, Tag, Writer};
 use selvage_flv::limits::{IN_FRONT_MAX, TAG_MAX};
-use selvage_flv::{Error, Feature, Misbehaviour};
 
 /// Returns the tags and the gaps of a file that is read in blocks.
 fn read(file: &[u8]) -> Result<(Vec<Tag>, Vec<Gap>), Error> {
@@ -116,7 +116,7 @@ fn leading_bytes_are_skipped_and_other_file_types_are_refused() {
     };
     let whole = [front, &file[..]].concat();
     assert_eq!(read(&whole), Ok((tags(&places), vec![gap])));
-    let other = Err(Error::PeerMisbehaved(Misbehaviour::NotFlv));
+    let other = Err(Error::NotFlv);
     assert_eq!(read(&vec![0; IN_FRONT_MAX * 3]), other);
     assert_eq!(read(b"GIF89a..."), other);
     assert_eq!(read(b""), Ok((vec![], vec![])));
@@ -140,10 +140,7 @@ fn a_file_whose_lengths_behind_the_tags_are_all_wrong_is_read_and_repaired() {
 fn only_encrypted_files_are_reported_as_encrypted() {
     let header = Writer::header(true, true);
     let encrypted = [&header[..], b"\x29\0\0\x01\0\0\0\0\0\0\0x\0\0\0\x0c"].concat();
-    assert_eq!(
-        read(&encrypted),
-        Err(Error::Unsupported(Feature::FilteredTag))
-    );
+    assert_eq!(read(&encrypted), Err(Error::FilteredTag));
     let damaged = [&header[..], b"\x29\0\0\x01\0\0\0\0\0\0\0x\0\0\0\x0d"].concat();
     assert_eq!(read(&damaged).unwrap().1[0].why, Damage::NoTag);
 }

@@ -98,7 +98,13 @@ impl Replication {
         }
         let (first, last) = self.open.bounds()?;
         let some: Vec<u64> = match self.strategy {
-            Strategy::LowestFirst => self.open.iter().flatten().take(LOOKED_AT).collect(),
+            Strategy::LowestFirst => self
+                .open
+                .iter()
+                .cloned()
+                .flatten()
+                .take(LOOKED_AT)
+                .collect(),
             Strategy::RarestFirst => {
                 let span = (last - first).saturating_add(1);
                 let any = (0..LOOKED_AT).map(|_| first + dice.next() % span);
@@ -106,7 +112,7 @@ impl Replication {
             }
         };
         let held = some.into_iter().filter_map(|index| {
-            let holders = able.iter().filter(|(_, has)| has.contains(index));
+            let holders = able.iter().filter(|(_, has)| has.contains(&index));
             let holders: Vec<_> = holders.map(|(peer, _)| *peer).collect();
             (!holders.is_empty()).then_some((index, holders))
         });
@@ -119,7 +125,7 @@ impl Replication {
 
     /// A request has failed: the object is requested again.
     fn reopen(&mut self, index: u64) {
-        if self.requests.remove(&index).is_some() && !self.have.contains(index) {
+        if self.requests.remove(&index).is_some() && !self.have.contains(&index) {
             self.open.insert(index..=index);
         }
     }
@@ -157,7 +163,7 @@ impl Member {
         for index in requested {
             self.objects.open.remove(index..=index);
         }
-        for range in self.objects.have.iter() {
+        for range in self.objects.have.iter().cloned() {
             self.objects.open.remove(range);
         }
         self.request_objects(now);
@@ -203,7 +209,7 @@ impl Member {
             link.objects = Some(flow);
         }
         self.objects.peers.insert(peer, Ranges::default());
-        let have: Vec<_> = self.objects.have.iter().collect();
+        let have: Vec<_> = self.objects.have.iter().cloned().collect();
         for have in have.chunks(RANGES_MAX) {
             self.send_objects(&peer, &Objects::Have(have.to_vec()));
         }
@@ -245,7 +251,7 @@ impl Member {
                 let of_peer = (peer, 0)..=(peer, u64::MAX);
                 let is_much =
                     self.objects.asked.range(of_peer).count() >= 2 * REQUESTS_PER_NEIGHBOR;
-                if is_much || !self.objects.have.contains(index) {
+                if is_much || !self.objects.have.contains(&index) {
                     self.send_objects(&peer, &Objects::Deny(index));
                 } else if self.objects.asked.insert((peer, index)) {
                     self.event(Event::ObjectRequested { peer, index });
@@ -275,7 +281,10 @@ impl Member {
     pub(super) fn tend_objects(&mut self, now: Instant) {
         if self.objects.news_at.is_some_and(|at| at <= now) {
             self.objects.news_at = None;
-            let news: Vec<_> = std::mem::take(&mut self.objects.news).iter().collect();
+            let news: Vec<_> = std::mem::take(&mut self.objects.news)
+                .iter()
+                .cloned()
+                .collect();
             for peer in self.objects.peers.keys().copied().collect::<Vec<_>>() {
                 for news in news.chunks(RANGES_MAX) {
                     self.send_objects(&peer, &Objects::Have(news.to_vec()));

@@ -19,30 +19,21 @@ use crate::wire::own::{PostId, Talk};
 use crate::{GroupAddress, PeerId};
 
 /// Why a message is not sent.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotSent {
     /// The groupspec does not allow it, or lacks the password.
+    #[error("the groupspec does not allow it")]
     Forbidden,
     /// It is longer than [`POST_MAX`].
+    #[error("a message has at most {POST_MAX} bytes")]
     TooLong,
     /// The same message was posted before.
+    #[error("the same message was posted before")]
     Repeated,
     /// There is no such neighbour, or it does not understand such messages.
+    #[error("there is no such neighbour")]
     NoNeighbor,
 }
-
-impl std::fmt::Display for NotSent {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Forbidden => f.write_str("the groupspec does not allow it"),
-            Self::TooLong => write!(f, "a message has at most {POST_MAX} bytes"),
-            Self::Repeated => f.write_str("the same message was posted before"),
-            Self::NoNeighbor => f.write_str("there is no such neighbour"),
-        }
-    }
-}
-
-impl std::error::Error for NotSent {}
 
 /// A neighbour on the ring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -146,7 +146,7 @@ impl Group {
         let mut full = vec![0; self.key_len()];
         full[self.key_len() - key.len()..].copy_from_slice(key);
         let good = key.len() >= 4 && full <= most && ones >= 16 && zeros - leading >= 16;
-        good.then_some(()).ok_or(Error::WeakPublicKey)
+        good.ok_or(Error::WeakPublicKey)
     }
 }
 
@@ -176,19 +176,12 @@ fn power<const LIMBS: usize>(
 }
 
 /// A private exponent and its public key. The exponent is zeroized on drop.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("KeyPair({group:?})")]
 pub struct KeyPair {
     group: Group,
     exponent: Zeroizing<U320>,
     public: Vec<u8>,
-}
-
-impl std::fmt::Debug for KeyPair {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("KeyPair")
-            .field("group", &self.group)
-            .finish_non_exhaustive()
-    }
 }
 
 /// Attempts to generate a key. One key in 256 is too short; this many in a row mean that the

@@ -247,12 +247,6 @@ impl Identity {
     pub fn static_key(&self, group: Group) -> Option<&KeyPair> {
         self.keys.iter().find(|key| key.group() == group)
     }
-
-    /// Whether the keys are static.
-    #[must_use]
-    pub const fn is_static(&self) -> bool {
-        !self.keys.is_empty()
-    }
 }
 
 /// Bytes of a discriminator that contains only a fingerprint (§4.4.4).

@@ -21,7 +21,6 @@ pub use keys::SessionKeys;
 pub struct Initiation {
     component: Vec<u8>,
     pair: KeyPair,
-    policy: Policy,
 }
 
 impl Initiation {
@@ -61,7 +60,6 @@ impl Initiation {
         Ok(Self {
             component: out.written().to_vec(),
             pair,
-            policy,
         })
     }
 
@@ -75,7 +73,7 @@ impl Initiation {
     ///
     /// # Errors
     /// [`Error::Malformed`], [`Error::NoCommonGroup`] if the responder's key is missing or of
-    /// another group, [`Error::WeakPublicKey`], [`Error::Required`].
+    /// another group, [`Error::WeakPublicKey`].
     pub fn finish(&self, far: &Certificate<'_>, component: &[u8]) -> Result<SessionKeys, Error> {
         let said = Component::parse(component)?;
         let near = Component::parse(&self.component)?;
@@ -85,7 +83,7 @@ impl Initiation {
             None => ephemeral_of(&said, group)?,
         };
         let secret = self.pair.agree(public)?;
-        let (send, receive) = verification(&near, &said, &self.policy)?;
+        let (send, receive) = verification(&near, &said);
         let sides = [&self.component, component];
         Ok(SessionKeys::derive(&secret, sides, send, receive))
     }
@@ -99,26 +97,12 @@ fn ephemeral_of<'a>(said: &Component<'a>, group: Group) -> Result<&'a [u8], Erro
 }
 
 /// The negotiated verification of sent and of received packets.
-fn verification(
-    near: &Component<'_>,
-    far: &Component<'_>,
-    policy: &Policy,
-) -> Result<(Verification, Verification), Error> {
-    if policy.hmac == Wish::Required && !far.hmac.can() {
-        return Err(Error::Required {
-            what: "authentication of packets",
-        });
-    }
-    if policy.sequence == Wish::Required && !far.sequence.can() {
-        return Err(Error::Required {
-            what: "numbers of packets",
-        });
-    }
+fn verification(near: &Component<'_>, far: &Component<'_>) -> (Verification, Verification) {
     let direction = |from: &Component<'_>, to: &Component<'_>| Verification {
         hmac_len: from.hmac.does(to.hmac).then_some(from.hmac_len),
         sequence: from.sequence.does(to.sequence),
     };
-    Ok((direction(near, far), direction(far, near)))
+    (direction(near, far), direction(far, near))
 }
 
 /// Returns the group that an initiator selected, which determines the responder's cost, without
@@ -149,7 +133,7 @@ pub fn chosen_group(
 ///
 /// # Errors
 /// [`Error::Malformed`], [`Error::NoCommonGroup`], [`Error::WeakPublicKey`],
-/// [`Error::Required`], [`Error::Entropy`], [`Error::NoRoom`].
+/// [`Error::Entropy`], [`Error::NoRoom`].
 pub fn respond(
     near: &Identity,
     far: &Certificate<'_>,
@@ -181,7 +165,7 @@ pub fn respond(
         &ephemeral
     };
     let written = out.written();
-    let (send, receive) = verification(&Component::parse(written)?, &said, policy)?;
+    let (send, receive) = verification(&Component::parse(written)?, &said);
     let secret = pair.agree(public)?;
     let keys = SessionKeys::derive(&secret, [written, component], send, receive);
     Ok((written.to_vec(), keys))

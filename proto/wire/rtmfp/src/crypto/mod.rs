@@ -317,7 +317,8 @@ impl Opener {
 }
 
 /// The suite of RFC 7425: AES-128-CBC with a checksum or an HMAC.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("FlashSuite")]
 pub struct FlashSuite {
     sealer: Sealer,
     opener: Opener,
@@ -367,12 +368,6 @@ impl FlashSuite {
             sealer: Sealer::new(DEFAULT_KEY, &[0; 32], verification),
             opener: Opener::new(DEFAULT_KEY, &[0; 32], verification),
         }
-    }
-}
-
-impl std::fmt::Debug for FlashSuite {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("FlashSuite").finish_non_exhaustive()
     }
 }
 

@@ -1,7 +1,6 @@
 //! The settings of an endpoint.
 
 use super::Numbers;
-use crate::address::Address;
 use crate::crypto::Group;
 use crate::crypto::identity::Identity;
 use crate::crypto::keying::Policy;
@@ -20,9 +19,6 @@ pub struct Config {
     pub session: session::Config,
     /// The numbers of its sessions.
     pub numbers: Numbers,
-    /// If not empty, hellos for this endpoint are redirected to these addresses. The front port
-    /// of several shards uses it.
-    pub redirect: Vec<Address>,
     /// The maximum number of sessions.
     pub sessions_max: usize,
     /// Responses to hellos per second.
@@ -46,7 +42,6 @@ impl Config {
             begin: (Group::Modp2048, Policy::ALWAYS),
             session: session::Config::default(),
             numbers: Numbers { index: 0, count: 1 },
-            redirect: Vec::new(),
             sessions_max: 20_000,
             hellos_per_second: 20_000,
             keyings_per_second: 500,

@@ -33,7 +33,6 @@ impl Endpoint {
     }
 
     fn handle(&mut self, from: SocketAddr, datagram: &mut [u8], now: Instant) {
-        self.stats.datagrams += 1;
         let room = datagram.len();
         if room > limits::STARTUP_DATAGRAM_MAX {
             self.stats.dropped += 1;
@@ -170,12 +169,6 @@ impl Endpoint {
                 return;
             }
             self.stats.hellos += 1;
-            if !self.config.redirect.is_empty() {
-                let to = std::mem::take(&mut self.config.redirect);
-                self.redirect(from, hello.tag, &to, room, now);
-                self.config.redirect = to;
-                return;
-            }
             let timestamp = self.timestamp(now);
             let (suite, outbox) = (&mut self.startup, &mut self.outbox);
             if outbox.len() >= limits::STARTUP_QUEUE_MAX {

@@ -4,44 +4,12 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use super::{Endpoint, SessionId};
-use crate::address::{Address, Origin};
+use crate::address::Address;
 use crate::chunk::{Chunk, ForwardedHello, Redirect, Redirects};
 use crate::limits;
 use crate::wire::Writer;
 
 impl Endpoint {
-    /// Redirects hellos for this endpoint to these addresses, or responds to them if there are
-    /// none.
-    pub fn set_redirect(&mut self, to: Vec<Address>) {
-        self.config.redirect = to;
-    }
-
-    /// Sets the addresses that the far end reports of itself in `setPeerInfo`.
-    pub fn set_reported(&mut self, id: SessionId, mut addresses: Vec<SocketAddr>) {
-        addresses.truncate(limits::REPORTED_MAX);
-        if let Some(entry) = self.sessions.get_mut(&id.0) {
-            entry.reported = addresses;
-        }
-    }
-
-    /// The addresses of a session's far end: the one that its packets come from, and those that
-    /// it reports.
-    #[must_use]
-    pub fn addresses_of(&self, id: SessionId) -> Vec<Address> {
-        let Some(entry) = self.sessions.get(&id.0) else {
-            return Vec::new();
-        };
-        let seen = Address {
-            at: entry.session.far(),
-            origin: Origin::Observed,
-        };
-        let reported = entry.reported.iter().map(|at| Address {
-            at: *at,
-            origin: Origin::Reported,
-        });
-        std::iter::once(seen).chain(reported).collect()
-    }
-
     /// Responds to a hello with the addresses of the requested endpoint: as many as fit a
     /// datagram of `room` bytes, the length of the request.
     pub fn redirect(

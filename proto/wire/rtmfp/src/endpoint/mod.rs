@@ -73,8 +73,6 @@ pub struct Numbers {
 /// Counters of an endpoint.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
-    /// Datagrams received.
-    pub datagrams: u64,
     /// Datagrams that were not authentic, repeated, or malformed.
     pub dropped: u64,
     /// Datagrams for unknown sessions.
@@ -100,7 +98,6 @@ struct Entry {
     /// The session's address in the table of addresses.
     bound: SocketAddr,
     near: Near,
-    reported: Vec<SocketAddr>,
     /// This end's nonce and the far end's (RFC 7425 §4.6.5).
     nonces: [[u8; 32]; 2],
     deadline: Option<Instant>,
@@ -128,6 +125,8 @@ struct QueuedDatagram {
 }
 
 /// Many sessions on one socket.
+#[derive(derive_more::Debug)]
+#[debug("Endpoint({} sessions, {stats:?})", sessions.len())]
 pub struct Endpoint {
     config: Config,
     cookies: Cookies,
@@ -158,16 +157,6 @@ pub struct Endpoint {
     searched: u32,
     fragments: Reassembly<SocketAddr>,
     stats: Stats,
-}
-
-impl std::fmt::Debug for Endpoint {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Endpoint")
-            .field("sessions", &self.sessions.len())
-            .field("openings", &self.openings.len())
-            .field("stats", &self.stats)
-            .finish_non_exhaustive()
-    }
 }
 
 impl Endpoint {

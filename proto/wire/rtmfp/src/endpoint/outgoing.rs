@@ -169,7 +169,7 @@ impl Endpoint {
             self.forget(id);
             return None;
         }
-        let due = entry.session.next_deadline().map(|deadline| deadline.at);
+        let due = entry.session.next_deadline();
         let due = due.map(|at| together(self.origin, at, now));
         let changes = match (due, entry.deadline) {
             // Deadlines move with every packet. One that moves to a later time keeps its old

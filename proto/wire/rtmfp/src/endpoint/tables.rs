@@ -43,7 +43,6 @@ impl Endpoint {
                 far: self.near,
                 other: None,
             },
-            reported: Vec::new(),
             nonces: [*opened.keys.near_nonce(), *opened.keys.far_nonce()],
             deadline: None,
             queued: false,

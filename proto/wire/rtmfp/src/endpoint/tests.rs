@@ -308,26 +308,6 @@ fn a_hello_for_an_unknown_endpoint_gets_no_response() {
 }
 
 #[test]
-fn a_front_port_redirects_hellos() {
-    let (mut world, client, shard) = client_and_server();
-    let mut config = Config::new(ephemeral(2));
-    config.redirect = vec![Address {
-        at: at(1935),
-        origin: Origin::Relay,
-    }];
-    let front = world.add_with(80, config);
-    open(&mut world, client, URL, 80);
-    assert_eq!(world.opened(front), []);
-    assert_eq!(world.opened(shard).len(), 1);
-    let answered: Vec<_> = world
-        .sent
-        .iter()
-        .filter(|(from, _, _)| *from == at(80))
-        .collect();
-    assert!(answered.iter().all(|(_, _, len)| *len <= world.sent[0].2));
-}
-
-#[test]
 fn two_peers_are_introduced() {
     let (mut world, a, server) = client_and_server();
     let b = world.add(6000, ephemeral(3));
@@ -355,7 +335,10 @@ fn two_peers_are_introduced() {
     assert_eq!((wanted, from), (target, at(5000)));
     let (now, end) = (world.now, &mut world.ends[server].1);
     let held = held.unwrap();
-    let addresses = end.addresses_of(held);
+    let addresses = [Address {
+        at: end.session(held).unwrap().far(),
+        origin: Origin::Observed,
+    }];
     assert_eq!(addresses[0].at, at(6000));
     end.redirect(from, &tag, &addresses, room, now);
     let reply = Address {

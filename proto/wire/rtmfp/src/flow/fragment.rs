@@ -10,11 +10,13 @@ use crate::wire::{NoRoom, Writer};
 ///
 /// Parts are shared, not copied: thousands of sessions can queue the same body, each with its
 /// own header.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, derive_more::From)]
 pub enum Payload {
     /// One part.
+    #[from]
     One(Bytes),
     /// A header and a body.
+    #[from]
     Two([Bytes; 2]),
     /// Any number of parts.
     Many(Box<[Bytes]>),
@@ -69,12 +71,6 @@ impl Payload {
     }
 }
 
-impl From<Bytes> for Payload {
-    fn from(part: Bytes) -> Self {
-        Self::One(part)
-    }
-}
-
 impl From<&'static [u8]> for Payload {
     fn from(part: &'static [u8]) -> Self {
         Self::One(Bytes::from_static(part))
@@ -84,12 +80,6 @@ impl From<&'static [u8]> for Payload {
 impl From<Vec<u8>> for Payload {
     fn from(part: Vec<u8>) -> Self {
         Self::One(part.into())
-    }
-}
-
-impl From<[Bytes; 2]> for Payload {
-    fn from(parts: [Bytes; 2]) -> Self {
-        Self::Two(parts)
     }
 }
 

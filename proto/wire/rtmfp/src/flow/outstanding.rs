@@ -157,8 +157,7 @@ impl Outstanding {
     }
 
     fn trim(&mut self) {
-        while self.log.front().is_some_and(|front| !front.in_flight) {
-            self.log.pop_front();
+        while self.log.pop_front_if(|front| !front.in_flight).is_some() {
             self.first += 1;
         }
     }

@@ -280,12 +280,7 @@ impl Receive {
 
     /// Writes the exception, if there is one, and the acknowledgement. With `whole`, nothing is
     /// written unless everything fits.
-    pub(crate) fn write_ack(
-        &mut self,
-        out: &mut Writer<'_>,
-        whole: bool,
-        may_close: bool,
-    ) -> Result<(), NoRoom> {
+    pub(crate) fn write_ack(&mut self, out: &mut Writer<'_>, whole: bool) -> Result<(), NoRoom> {
         let begun = out.len();
         if let Some(code) = self.exception {
             Chunk::FlowException {
@@ -294,7 +289,7 @@ impl Receive {
             }
             .write(out)?;
         }
-        let blocks = self.window_blocks(may_close);
+        let blocks = self.window_blocks();
         let ranges = self.seen.beyond();
         let runs = ranges.clone().count();
         let written = write_ack(out, self.id, blocks, self.seen.cumulative(), ranges);
@@ -308,17 +303,17 @@ impl Receive {
     }
 
     /// Whether the window has opened since the sender was told that it is almost closed.
-    pub(crate) fn window_opened(&self, may_close: bool) -> bool {
+    pub(crate) fn window_opened(&self) -> bool {
         self.is_open()
             && self.advertised.is_some_and(|blocks| blocks < 2)
-            && self.window_blocks(may_close) >= 2
+            && self.window_blocks() >= 2
     }
 
     /// §3.6.3.5. At least one block, so that a message longer than the buffer is received
     /// completely; none only while delivery is suspended.
-    fn window_blocks(&self, may_close: bool) -> u64 {
+    fn window_blocks(&self) -> u64 {
         let free = self.capacity.saturating_sub(self.buffered);
-        let least = u64::from(!(may_close && self.suspended));
+        let least = u64::from(!self.suspended);
         (free.div_ceil(1024) as u64).max(least)
     }
 

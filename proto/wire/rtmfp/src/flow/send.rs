@@ -148,9 +148,7 @@ impl Send {
     }
 
     pub(crate) const fn stats(&self) -> SendStats {
-        let mut stats = self.stats;
-        stats.outstanding_bytes = self.outstanding;
-        stats
+        self.stats
     }
 
     /// Whether nothing was sent, so that the far end does not know the flow.
@@ -325,10 +323,9 @@ impl Send {
     fn forget_pieces(&mut self) {
         while self
             .pieces
-            .front()
-            .is_some_and(|piece| piece.state == PieceState::Done)
+            .pop_front_if(|piece| piece.state == PieceState::Done)
+            .is_some()
         {
-            self.pieces.pop_front();
             self.first += 1;
         }
     }

@@ -4,25 +4,12 @@ use std::time::Duration;
 
 use crate::limits;
 
-/// Which parts of the protocol a far end supports.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Compatibility {
-    /// All of RFC 7016.
-    #[default]
-    Standard,
-    /// The far end closes the session when it gets a Buffer Probe, or an acknowledgement that
-    /// closes the window. A widespread family of clients does so; these are never sent to it.
-    Limited,
-}
-
 /// The settings. [`Config::default`] suits a server with any clients.
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Bytes of the longest plain packet: a datagram of [`limits::DATAGRAM_MAX`] bytes without
     /// session id, padding and authentication code.
     pub packet_max: usize,
-    /// Which parts of the protocol the far end supports.
-    pub compatibility: Compatibility,
     /// A ping is sent after this time without a packet from the far end.
     pub keepalive: Duration,
     /// A ping is sent after this time without an acknowledgement of sent data, or without
@@ -44,7 +31,6 @@ impl Default for Config {
     fn default() -> Self {
         Self {
             packet_max: PACKET_MAX,
-            compatibility: Compatibility::Standard,
             keepalive: Duration::from_secs(15),
             stall: Duration::from_millis(500),
             silence_max: Duration::from_secs(60),

@@ -1,45 +1,35 @@
 //! The flows of a session: opens, writes and closes them.
 
-use std::fmt;
 use std::time::Instant;
 
-use super::{Compatibility, Event, FEW_FLOWS, Session, earliest};
+use super::{Event, FEW_FLOWS, Session, earliest};
 use crate::flow::{
     End, MessageId, Options, Order, Payload, Priority, Receive, ReceiveId, Send, SendId, SendStats,
 };
 use crate::limits;
 
 /// Why a call was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refused {
     /// The flow does not exist, or is closed.
+    #[error("no such flow is open")]
     NoFlow,
     /// The session is closed.
+    #[error("the session is over")]
     Closed,
     /// The flow's queue is full. [`Event::Writable`] follows.
+    #[error("the flow's queue is full")]
     Full,
     /// There are too many flows.
+    #[error("too many flows in the session")]
     TooManyFlows,
     /// The message or the metadata is too long.
+    #[error("{len} bytes are too many")]
     TooLong {
         /// Its length in bytes.
         len: usize,
     },
 }
-
-impl fmt::Display for Refused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoFlow => f.write_str("no such flow is open"),
-            Self::Closed => f.write_str("the session is over"),
-            Self::Full => f.write_str("the flow's queue is full"),
-            Self::TooManyFlows => f.write_str("too many flows in the session"),
-            Self::TooLong { len } => write!(f, "{len} bytes are too many"),
-        }
-    }
-}
-
-impl std::error::Error for Refused {}
 
 impl Session {
     /// Opens a flow. The far end learns of it with the first message, or when it is closed.
@@ -126,19 +116,6 @@ impl Session {
         Ok(message)
     }
 
-    /// Abandons a message, even if parts of it were sent. Returns whether that was still
-    /// possible.
-    pub fn abandon(&mut self, flow: SendId, message: MessageId, now: Instant) -> bool {
-        let Some(at) = self.send_at(flow.0) else {
-            return false;
-        };
-        let abandoned = self.sends[at].abandon(message);
-        if abandoned {
-            self.list(at, now);
-        }
-        abandoned
-    }
-
     /// Closes a flow. Queued messages are still sent; [`Event::FlowFinished`] follows. A flow
     /// that the far end does not know yet is removed at once.
     pub fn finish(&mut self, flow: SendId, now: Instant) {
@@ -178,7 +155,7 @@ impl Session {
         if let Some(at) = self.receive_at(flow.0) {
             self.with_receive(at, |receive| receive.suspend(suspended));
             self.hand_out(at);
-            if self.receives[at].window_opened(self.may_close_window()) {
+            if self.receives[at].window_opened() {
                 self.request_ack(at);
                 self.ack_now = true;
             }
@@ -253,9 +230,5 @@ impl Session {
         self.receives
             .binary_search_by_key(&id, |receive| receive.id().0)
             .ok()
-    }
-
-    pub(super) const fn may_close_window(&self) -> bool {
-        matches!(self.config.compatibility, Compatibility::Standard)
     }
 }

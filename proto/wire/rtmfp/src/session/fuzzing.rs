@@ -54,7 +54,7 @@ fn settle(session: &mut Session, now: Instant) {
     let mut buffer = [0; limits::DATAGRAM_MAX];
     for round in 0.. {
         let due = session.next_deadline();
-        if due.is_some_and(|due| due.at <= now) {
+        if due.is_some_and(|due| due <= now) {
             session.handle_timeout(now);
         }
         while session.poll_event().is_some() {}
@@ -63,7 +63,7 @@ fn settle(session: &mut Session, now: Instant) {
             packets += 1;
             assert!(packets < 1000, "it never stops sending");
         }
-        if session.next_deadline().is_none_or(|due| due.at > now) {
+        if session.next_deadline().is_none_or(|due| due > now) {
             break;
         }
         assert!(round < 1000, "{due:?} is due for ever");
@@ -132,13 +132,7 @@ pub fn flow(operations: &[u8], start: Instant) {
                 break;
             }
             let due = [near.next_deadline(), far.next_deadline()];
-            now = due
-                .into_iter()
-                .flatten()
-                .map(|due| due.at)
-                .min()
-                .unwrap_or(now)
-                .max(now);
+            now = due.into_iter().flatten().min().unwrap_or(now).max(now);
         }
         pass(&mut near, &mut far, &mut wire, usize::MAX, now);
     }
@@ -178,7 +172,7 @@ fn exchange(
 ) {
     let mut buffer = [0; limits::DATAGRAM_MAX];
     for (to_far, session) in [(true, &mut *near), (false, &mut *far)] {
-        if session.next_deadline().is_some_and(|due| due.at <= now) {
+        if session.next_deadline().is_some_and(|due| due <= now) {
             session.handle_timeout(now);
         }
         while let Some(packet) = session.poll_transmit(&mut buffer, now) {

@@ -83,9 +83,6 @@ impl Session {
         if let Some(measured) = measured {
             self.trip.handle_sample(measured);
         }
-        if header.time_critical {
-            self.critical_received = Some(now);
-        }
         if header.time_critical_reverse {
             self.yield_asked = Some(now);
         }
@@ -304,9 +301,8 @@ impl Session {
         }
         self.paced = None;
         let mut lost_flows = Vec::new();
-        let (sends, stats) = (&mut self.sends, &mut self.stats);
+        let sends = &mut self.sends;
         news.any_negative = self.outstanding.take_negatives(|lost| {
-            stats.fragments_lost += 1;
             news.lost = news.lost.max(Some(lost.transmission));
             news.lost_bytes += lost.size;
             if let Ok(at) = sends.binary_search_by_key(&lost.flow, |send| send.id().0) {
@@ -336,9 +332,7 @@ impl Session {
     fn circumstances(&self, now: Instant) -> Circumstances {
         Circumstances {
             sends_time_critical: is_recent(self.critical_sent, now),
-            must_yield: is_recent(self.yield_asked, now)
-                || is_recent(self.critical_sent, now)
-                || is_recent(self.neighbours.sent, now),
+            must_yield: is_recent(self.yield_asked, now) || is_recent(self.critical_sent, now),
             has_queue: self.trip.has_queue(),
         }
     }

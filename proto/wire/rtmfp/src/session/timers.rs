@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::{Closed, Deadline, Event, Paced, PathLength, Session, State, earliest};
+use super::{Closed, Event, Paced, PathLength, Session, State, earliest};
 use crate::congestion::{BURST, SEGMENT};
 use crate::flow::Send;
 use crate::limits;
@@ -15,39 +15,29 @@ pub(super) const CLOSE_FOR: Duration = Duration::from_secs(90);
 impl Session {
     /// When to call [`Self::handle_timeout`].
     #[must_use]
-    pub fn next_deadline(&self) -> Option<Deadline> {
-        let (first, rest): (Option<Deadline>, &[_]) = match self.state {
-            State::Closed => (None, &[]),
-            State::FarCloseLinger { until } => (due(Some(until), "the far end closed"), &[]),
-            State::NearClose { since, due: at } => (
-                due(Some(at.min(since + CLOSE_FOR)), "closing is not answered"),
-                &[],
-            ),
-            State::Open => (
-                due(Some(self.lost_at()), "silence"),
-                &[
-                    due(Some(self.ping_at()), "ping"),
-                    due(self.ack_at, "delayed acknowledgement"),
-                    due(self.resend_at, "retransmission"),
-                    due(self.paced.map(|paced| paced.until), "more after a burst"),
-                    due(self.expire_at, "message deadline"),
-                    due(self.probe_at, "closed window"),
-                    due(self.forget_at, "ended flow"),
-                    due(self.mobility.deadline(), "address check"),
-                    due(self.path.deadline(), "probe of the path"),
-                    due(
-                        self.unacknowledged_since
-                            .map(|since| since + self.config.unacknowledged_max),
-                        "nothing is acknowledged",
-                    ),
-                ],
-            ),
-        };
-        rest.iter()
-            .copied()
-            .chain([first])
-            .flatten()
-            .min_by_key(|deadline| deadline.at)
+    pub fn next_deadline(&self) -> Option<Instant> {
+        match self.state {
+            State::Closed => None,
+            State::FarCloseLinger { until } => Some(until),
+            State::NearClose { since, due } => Some(due.min(since + CLOSE_FOR)),
+            State::Open => {
+                let unacknowledged = self.unacknowledged_since;
+                let timers = [
+                    Some(self.lost_at()),
+                    Some(self.ping_at()),
+                    self.ack_at,
+                    self.resend_at,
+                    self.paced.map(|paced| paced.until),
+                    self.expire_at,
+                    self.probe_at,
+                    self.forget_at,
+                    self.mobility.deadline(),
+                    self.path.deadline(),
+                    unacknowledged.map(|since| since + self.config.unacknowledged_max),
+                ];
+                timers.into_iter().flatten().min()
+            }
+        }
     }
 
     /// Handles everything that is due at `now`.
@@ -136,7 +126,6 @@ impl Session {
         self.resend_at = None;
         let lost = self.lose_all(now);
         if lost {
-            self.stats.timeouts += 1;
             self.path.handle_timeout();
             self.trip.back_off();
         }
@@ -184,9 +173,8 @@ impl Session {
     }
 
     fn lose_all(&mut self, now: Instant) -> bool {
-        let (sends, stats) = (&mut self.sends, &mut self.stats);
+        let sends = &mut self.sends;
         let any = self.outstanding.take_all(|lost| {
-            stats.fragments_lost += 1;
             if let Ok(at) = sends.binary_search_by_key(&lost.flow, |send| send.id().0) {
                 sends[at].handle_lost(lost);
             }
@@ -303,8 +291,4 @@ impl Session {
             .map(|send| send.probe_at())
             .fold(None, earliest)
     }
-}
-
-fn due(at: Option<Instant>, reason: &'static str) -> Option<Deadline> {
-    at.map(|at| Deadline { at, reason })
 }

@@ -6,9 +6,8 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::mobility::Check;
-use super::{Compatibility, Event, Session, State, Transmit, path};
+use super::{Event, Session, State, Transmit, path};
 use crate::chunk::{self, Chunk, Fragment, PacketFragment, UserData};
-use crate::congestion::is_recent;
 use crate::flow::{Filled, Priority};
 use crate::limits;
 use crate::packet::{HEADER_MAX, Header, PacketWriter};
@@ -27,10 +26,7 @@ impl Session {
         } else {
             self.write_closing(buffer, now)
         };
-        if let Some(transmit) = transmit {
-            self.stats.packets_sent += 1;
-            self.stats.bytes_sent += transmit.len as u64;
-        }
+        self.stats.packets_sent += u64::from(transmit.is_some());
         transmit
     }
 
@@ -46,7 +42,7 @@ impl Session {
         let header = Header {
             mode: self.mode,
             time_critical: false,
-            time_critical_reverse: is_recent(self.neighbours.received, now),
+            time_critical_reverse: false,
             timestamp: Some(self.clock.timestamp(now)),
             timestamp_echo: self.clock.echo(now),
         };
@@ -247,12 +243,8 @@ impl Session {
         let mut first = true;
         while let Some(flow) = self.acks.front().copied() {
             if let Some(at) = self.receive_at(flow) {
-                let may_close = self.may_close_window();
                 let receive = &mut self.receives[at];
-                if receive
-                    .write_ack(packet.writer(), !first, may_close)
-                    .is_err()
-                {
+                if receive.write_ack(packet.writer(), !first).is_err() {
                     return;
                 }
                 first = false;
@@ -292,13 +284,10 @@ impl Session {
         if !self.probe_due {
             return;
         }
-        let standard = self.config.compatibility == Compatibility::Standard;
         let timeout = self.trip.timeout();
         for send in &mut self.sends {
             if send.probe_at().is_some_and(|at| at <= now)
-                && send
-                    .write_probe(now, timeout, standard, packet.writer())
-                    .is_err()
+                && send.write_probe(now, timeout, packet.writer()).is_err()
             {
                 return;
             }

@@ -36,17 +36,12 @@ pub enum Cookie {
 
 /// Creates and checks cookies. Shards that may receive each other's cookies have the same
 /// secret and the same origin of time.
-#[derive(Clone)]
+#[derive(Clone, derive_more::Debug)]
+#[debug("Cookies")]
 pub struct Cookies {
     /// The MAC with its key already hashed, which costs as much as a short message.
     keyed: Hmac<Sha256>,
     origin: Instant,
-}
-
-impl std::fmt::Debug for Cookies {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cookies").finish_non_exhaustive()
-    }
 }
 
 impl Cookies {

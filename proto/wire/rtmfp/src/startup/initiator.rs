@@ -119,12 +119,6 @@ impl Opening {
         &self.tag
     }
 
-    /// The session id for packets to this end.
-    #[must_use]
-    pub const fn near_id(&self) -> u32 {
-        self.near_id
-    }
-
     /// Whether a keying was sent to `address`. A keying from there is then a glare.
     #[must_use]
     pub fn is_asking(&self, address: SocketAddr) -> bool {

@@ -155,12 +155,6 @@ impl Flows {
         self.polled_began
     }
 
-    /// The number of received messages that wait.
-    #[must_use]
-    pub fn incoming(&self) -> usize {
-        self.incoming.len()
-    }
-
     /// Pauses or resumes receiving.
     pub fn hold(&mut self, session: &mut Session, held: bool) {
         if self.held == held {

@@ -19,7 +19,7 @@ use selvage_rtmfp::flow::{Options, Order, Priority, ReceiveId, SendId};
 use selvage_rtmfp::limits::DATAGRAM_MAX;
 use selvage_rtmfp::option::OptionList;
 use selvage_rtmfp::packet::{Header, Mode, Packet, PacketWriter};
-use selvage_rtmfp::session::{Closed, Compatibility, Config, Event, Refused, Session};
+use selvage_rtmfp::session::{Closed, Config, Event, Refused, Session};
 
 /// A session, with a far end controlled by the test.
 struct Played {
@@ -163,9 +163,9 @@ impl Played {
         let until = self.now + Duration::from_millis(ms);
         let mut sent = Vec::new();
         while let Some(due) = self.session.next_deadline()
-            && due.at <= until
+            && due <= until
         {
-            self.now = self.now.max(due.at);
+            self.now = self.now.max(due);
             self.session.handle_timeout(self.now);
             sent.extend(self.sent());
         }

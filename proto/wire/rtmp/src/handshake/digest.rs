@@ -244,8 +244,8 @@ mod tests {
     fn a_greeting_is_found_in_its_scheme_and_by_its_key_only() {
         for scheme in [Scheme::DigestFirst, Scheme::KeyFirst] {
             for seed in 0..50 {
-                let c1 = client_greeting(scheme, &mut Noise(seed));
-                let s1 = server_greeting(scheme, &mut Noise(seed));
+                let c1 = client_greeting(scheme, &mut Noise(model::SplitMix(seed)));
+                let s1 = server_greeting(scheme, &mut Noise(model::SplitMix(seed)));
                 assert_eq!(find_in_client(&c1).unwrap().0, scheme);
                 assert_eq!(find_in_server(&s1).unwrap().0, scheme);
                 assert_eq!(find_in_client(&s1), None);
@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn a_changed_byte_invalidates_the_digest() {
-        let c1 = client_greeting(Scheme::KeyFirst, &mut Noise(3));
+        let c1 = client_greeting(Scheme::KeyFirst, &mut Noise(model::SplitMix(3)));
         for at in [0, 4, 8, 700, 800, 1535] {
             let mut changed = c1;
             changed[at] ^= 1;
@@ -278,12 +278,12 @@ mod tests {
     #[test]
     fn answers_are_signed_with_the_digest_they_answer() {
         let digest = [7; DIGEST_LEN];
-        let s2 = server_answer(&digest, &mut Noise(1));
+        let s2 = server_answer(&digest, &mut Noise(model::SplitMix(1)));
         assert_eq!(
             s2[SIGNED_LEN..],
             sign(&s2[..SIGNED_LEN], SERVER_KEY, &digest)
         );
-        let c2 = client_answer(&digest, &mut Noise(1));
+        let c2 = client_answer(&digest, &mut Noise(model::SplitMix(1)));
         assert_eq!(
             c2[SIGNED_LEN..],
             sign(&c2[..SIGNED_LEN], CLIENT_KEY, &digest)

@@ -24,7 +24,7 @@ pub fn respond_with_key(c1: &Block, key: &[u8], seed: u64) -> Option<Vec<u8>> {
     if key.len() != KEY_LEN {
         return None;
     }
-    let mut noise = Noise(seed);
+    let mut noise = Noise(model::SplitMix(seed));
     let s1 = loop {
         if let Some(s1) = greeting(key, &mut noise) {
             break s1;
@@ -71,7 +71,7 @@ mod tests {
     fn the_key_is_where_clients_look_for_it_and_the_digest_is_valid() {
         let key: Vec<u8> = (0..KEY_LEN).map(|at| at.to_le_bytes()[0]).collect();
         for seed in 0..200 {
-            let c1 = digest::client_greeting(Scheme::KeyFirst, &mut Noise(seed));
+            let c1 = digest::client_greeting(Scheme::KeyFirst, &mut Noise(model::SplitMix(seed)));
             let answer = respond_with_key(&c1, &key, seed).unwrap();
             assert_eq!((answer[0], answer.len()), (6, 1 + 2 * BLOCK_LEN));
             let s1: Block = answer[1..=BLOCK_LEN].try_into().unwrap();

@@ -64,14 +64,14 @@ impl Handshake {
     pub(crate) const fn server(seed: u64) -> Self {
         Self {
             step: Step::C0,
-            noise: Noise(seed),
+            noise: Noise(model::SplitMix(seed)),
             kind: Kind::Plain,
         }
     }
 
     /// Starts as a client: appends C0 and C1 to `out`.
     pub(crate) fn client(seed: u64, scheme: Scheme, out: &mut BytesMut) -> Self {
-        let mut noise = Noise(seed);
+        let mut noise = Noise(model::SplitMix(seed));
         out.extend_from_slice(&[VERSION]);
         out.extend_from_slice(&digest::client_greeting(scheme, &mut noise));
         Self {
@@ -167,23 +167,15 @@ fn take_block(input: &mut BytesMut) -> Option<Block> {
     Some(block)
 }
 
-/// Random data for the blocks (splitmix64). It must differ between connections (§5.2.3), but
+/// Random data for the blocks. It must differ between connections (§5.2.3), but
 /// need not be secret.
 #[derive(Debug)]
-struct Noise(u64);
+struct Noise(model::SplitMix);
 
 impl Noise {
-    fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut x = self.0;
-        x = (x ^ (x >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        x = (x ^ (x >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        x ^ (x >> 31)
-    }
-
     fn fill(&mut self, bytes: &mut [u8]) {
         for part in bytes.chunks_mut(8) {
-            let random = self.next().to_le_bytes();
+            let random = self.0.draw().to_le_bytes();
             part.copy_from_slice(&random[..part.len()]);
         }
     }

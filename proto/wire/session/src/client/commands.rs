@@ -69,15 +69,6 @@ impl ClientSession {
         self.call_ignoring_response("FCPublish", name)
     }
 
-    /// `FCSubscribe`, which players of some networks send before `play`. The server may call
-    /// `onFCSubscribe`.
-    ///
-    /// # Errors
-    /// As for [`Self::call`].
-    pub fn fc_subscribe(&mut self, name: &str) -> Result<(), Error> {
-        self.call_ignoring_response("FCSubscribe", name)
-    }
-
     /// `publish` on a message stream. The response is an `Event::Status`. `name` may have a
     /// type prefix and a query string.
     ///
@@ -175,24 +166,6 @@ impl ClientSession {
             0.0,
             [Value::Null, pause.into(), millis.into()],
         )
-    }
-
-    /// `receiveAudio`.
-    ///
-    /// # Errors
-    /// [`Error::ApiMisuse`] if not connected or the stream does not exist.
-    pub fn receive_audio(&mut self, stream: StreamId, wanted: bool) -> Result<(), Error> {
-        self.stream_mut(stream)?;
-        self.command(stream, "receiveAudio", 0.0, [Value::Null, wanted.into()])
-    }
-
-    /// `receiveVideo`.
-    ///
-    /// # Errors
-    /// [`Error::ApiMisuse`] if not connected or the stream does not exist.
-    pub fn receive_video(&mut self, stream: StreamId, wanted: bool) -> Result<(), Error> {
-        self.stream_mut(stream)?;
-        self.command(stream, "receiveVideo", 0.0, [Value::Null, wanted.into()])
     }
 
     /// Announces the client's buffer length in milliseconds.

@@ -1,77 +1,54 @@
 //! Errors of a client session, by who caused them.
 
-use std::fmt;
-
 /// A client session's error.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, derive_more::Display)]
 pub enum Error {
     /// The server violated the protocol. The session cannot continue.
+    #[display("the server misbehaved: {_0}")]
     PeerMisbehaved(Misbehaviour),
     /// An invalid call. Nothing was sent.
+    #[display("{_0}")]
     ApiMisuse(Misuse),
     /// A value cannot be encoded.
+    #[display("a value cannot be written as AMF")]
     Unwritable(amf::Error),
     /// Too many streams, calls or slots are open.
+    #[display("too many {_0} are open")]
     LimitExceeded(&'static str),
 }
 
 /// A protocol violation of the server.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, derive_more::Display)]
 pub enum Misbehaviour {
     /// A command cannot be decoded.
+    #[display("a command cannot be read")]
     Command(amf::Error),
     /// A command has no name.
+    #[display("a command has no name")]
     NamelessCommand,
     /// A user control message is truncated.
+    #[display("a user control message cannot be read")]
     UserControl(rtmp::Error),
     /// The response to `createStream` has no stream id.
+    #[display("createStream was answered without a stream id")]
     NotAStreamId,
     /// A shared-object message cannot be decoded.
+    #[display("a shared-object message cannot be read")]
     Object(crate::object::wire::Error),
 }
 
 /// An invalid call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, derive_more::Display)]
 pub enum Misuse {
     /// The session is not connected yet.
+    #[display("the session is not connected")]
     NotConnected,
     /// The session is over.
+    #[display("the session is closed")]
     Closed,
     /// The stream was not created in this session, or was deleted.
+    #[display("the session has no such stream")]
     NoSuchStream,
-}
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::PeerMisbehaved(what) => write!(f, "the server misbehaved: {what}"),
-            Self::ApiMisuse(what) => write!(f, "{what}"),
-            Self::Unwritable(_) => f.write_str("a value cannot be written as AMF"),
-            Self::LimitExceeded(what) => write!(f, "too many {what} are open"),
-        }
-    }
-}
-
-impl fmt::Display for Misbehaviour {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Command(_) => "a command cannot be read",
-            Self::NamelessCommand => "a command has no name",
-            Self::UserControl(_) => "a user control message cannot be read",
-            Self::NotAStreamId => "createStream was answered without a stream id",
-            Self::Object(_) => "a shared-object message cannot be read",
-        })
-    }
-}
-
-impl fmt::Display for Misuse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::NotConnected => "the session is not connected",
-            Self::Closed => "the session is closed",
-            Self::NoSuchStream => "the session has no such stream",
-        })
-    }
 }
 
 impl std::error::Error for Error {

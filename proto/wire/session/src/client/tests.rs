@@ -550,6 +550,6 @@ fn the_server_may_end_the_connection_in_three_ways() {
             reason: Closed::ByServer(code.into()),
         };
         assert_eq!(this.events().pop(), Some(closed));
-        assert!(this.client.is_closed());
+        assert_eq!(this.client.phase, super::Phase::Closed);
     }
 }

@@ -338,14 +338,5 @@ impl Collapse {
 }
 
 fn cost(event: &ObjectEvent) -> usize {
-    EVENT_BYTES
-        + match event {
-            ObjectEvent::Change { slot, value } => slot.as_str().len() + value.0.len(),
-            ObjectEvent::Success { slot } | ObjectEvent::Remove { slot } => slot.as_str().len(),
-            ObjectEvent::Send(payload) => payload.len(),
-            ObjectEvent::UseSuccess
-            | ObjectEvent::Clear
-            | ObjectEvent::Sent { .. }
-            | ObjectEvent::Status(_) => 0,
-        }
+    EVENT_BYTES + event.content_bytes()
 }

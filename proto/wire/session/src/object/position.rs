@@ -4,8 +4,6 @@
 //! by their content. If it [asks for positions](crate::numbered::announcement), the edge puts the status
 //! `SharedObject.Position` before each message and each `SharedObject.Sent`, with `LOG.INDEX.ORDINAL` in place of the level.
 
-use std::fmt;
-
 use super::wire::{ObjectMessage, WireEvent};
 
 /// The code of the status that carries a position.
@@ -13,7 +11,8 @@ pub(super) const CODE: &str = "SharedObject.Position";
 
 /// A position in the sequence of an object's messages. It is the same at all edges. The edge that names it sends no message
 /// of an earlier position afterwards.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, derive_more::Display)]
+#[display("{log}.{index}.{ordinal}")]
 pub struct Position {
     /// Identifies the Raft log. The order of positions in different logs means nothing.
     pub log: u64,
@@ -65,11 +64,5 @@ impl Follow {
             "" => Self::FromNow,
             _ => Self::After(Position::parse(level).unwrap_or_default()),
         }
-    }
-}
-
-impl fmt::Display for Position {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}.{}", self.log, self.index, self.ordinal)
     }
 }

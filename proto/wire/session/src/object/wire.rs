@@ -15,7 +15,6 @@
 mod read;
 mod write;
 
-use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -121,30 +120,40 @@ pub enum WireEvent {
 }
 
 /// Why a body cannot be decoded.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The body ends in the middle of a field.
+    #[error("the body is truncated")]
     Truncated,
     /// The first byte of a type 16 is neither 0 nor 3.
+    #[error("{0} is not a format of names")]
     Format(u8),
     /// The object's name exceeds [`OBJECT_NAME_BYTES_MAX`].
+    #[error("the object's name has {len} bytes, at most {OBJECT_NAME_BYTES_MAX} are allowed")]
     NameTooLong {
         /// Its size in bytes.
         len: usize,
     },
     /// A slot's name exceeds [`SlotName::MAX_LEN`].
+    #[error(
+        "a slot's name has {len} bytes, at most {} are allowed",
+        SlotName::MAX_LEN
+    )]
     SlotTooLong {
         /// Its size in bytes.
         len: usize,
     },
     /// A name refers to an unknown earlier name (format 3).
+    #[error("a name refers to an unknown earlier name")]
     NoSuchName,
     /// The body is too large.
+    #[error("the body has {len} bytes, which is too many")]
     TooLong {
         /// Its size in bytes.
         len: usize,
     },
     /// The body has too many events.
+    #[error("the body has too many events")]
     TooManyEvents,
 }
 
@@ -201,26 +210,3 @@ pub(crate) const fn flags(kind: ObjectKind) -> u32 {
         ObjectKind::Persistent => PERSISTENT,
     }
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated => f.write_str("the body is truncated"),
-            Self::Format(format) => write!(f, "{format} is not a format of names"),
-            Self::NameTooLong { len } => write!(
-                f,
-                "the object's name has {len} bytes, at most {OBJECT_NAME_BYTES_MAX} are allowed"
-            ),
-            Self::SlotTooLong { len } => write!(
-                f,
-                "a slot's name has {len} bytes, at most {} are allowed",
-                SlotName::MAX_LEN
-            ),
-            Self::NoSuchName => f.write_str("a name refers to an unknown earlier name"),
-            Self::TooLong { len } => write!(f, "the body has {len} bytes, which is too many"),
-            Self::TooManyEvents => f.write_str("the body has too many events"),
-        }
-    }
-}
-
-impl std::error::Error for Error {}

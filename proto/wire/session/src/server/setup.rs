@@ -49,11 +49,7 @@ impl ServerSetup {
     pub(super) fn client_id(&self) -> Arc<str> {
         const ALPHABET: &[u8; 64] =
             b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-        // SplitMix64: adjacent seeds give unrelated ids.
-        let mut z = self.seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^= z >> 31;
+        let z = model::SplitMix(self.seed).draw();
         let text: String = (0..8)
             .map(|i| {
                 let digit = z >> (6 * i) & 63;

@@ -119,11 +119,11 @@ impl Batch {
     /// Adds an event to the batch. A change replaces the earlier change of the same slot, unless a message lies between the two.
     fn push(&mut self, event: ObjectEvent, position: Position) {
         let events = &mut self.update.events;
-        self.bytes += bytes(&event);
+        self.bytes += event.content_bytes();
         if let ObjectEvent::Change { slot, .. } | ObjectEvent::Remove { slot } = &event {
             let at = *self.changed.entry(slot.clone()).or_insert(events.len());
             if let Some(earlier) = events.get_mut(at) {
-                self.bytes -= bytes(earlier);
+                self.bytes -= earlier.content_bytes();
                 *earlier = event;
                 return;
             }
@@ -132,17 +132,5 @@ impl Batch {
             self.positions.push(position);
         }
         events.push(event);
-    }
-}
-
-fn bytes(event: &ObjectEvent) -> usize {
-    match event {
-        ObjectEvent::Change { slot, value } => slot.as_str().len() + value.0.len(),
-        ObjectEvent::Remove { slot } | ObjectEvent::Success { slot } => slot.as_str().len(),
-        ObjectEvent::Send(payload) => payload.len(),
-        ObjectEvent::UseSuccess
-        | ObjectEvent::Clear
-        | ObjectEvent::Sent { .. }
-        | ObjectEvent::Status(_) => 0,
     }
 }

@@ -38,7 +38,7 @@ impl Flags {
         u8::from(self.always) << 2 | u8::from(self.on_request) << 1 | u8::from(self.request)
     }
 
-    pub(super) const fn can(self) -> bool {
+    const fn can(self) -> bool {
         self.always || self.on_request
     }
 
@@ -59,8 +59,6 @@ pub enum Wish {
     Mirror,
     /// Use it, and request it.
     Always,
-    /// Use it, request it, and refuse sessions without it.
-    Required,
 }
 
 impl Wish {
@@ -68,7 +66,7 @@ impl Wish {
         match self {
             Self::Never => Flags::from_byte(0),
             Self::Mirror => Flags::from_byte(2),
-            Self::Always | Self::Required => Flags::from_byte(7),
+            Self::Always => Flags::from_byte(7),
         }
     }
 
@@ -80,7 +78,7 @@ impl Wish {
                 on_request: false,
                 request: far.always,
             },
-            Self::Always | Self::Required => Flags::from_byte(7),
+            Self::Always => Flags::from_byte(7),
         }
     }
 }

@@ -6,7 +6,8 @@ use zeroize::{Zeroize, ZeroizeOnDrop, Zeroizing};
 use crate::crypto::{FlashSuite, Opener, Sealer, Verification, keyed};
 
 /// The keys of a session (§4.6). They are zeroized on drop.
-#[derive(Clone, Zeroize, ZeroizeOnDrop)]
+#[derive(Clone, Zeroize, ZeroizeOnDrop, derive_more::Debug)]
+#[debug("SessionKeys(send: {send:?}, receive: {receive:?})")]
 pub struct SessionKeys {
     pub(super) encrypt: [u8; 32],
     pub(super) decrypt: [u8; 32],
@@ -18,15 +19,6 @@ pub struct SessionKeys {
     pub(super) send: Verification,
     #[zeroize(skip)]
     pub(super) receive: Verification,
-}
-
-impl std::fmt::Debug for SessionKeys {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("SessionKeys")
-            .field("send", &self.send)
-            .field("receive", &self.receive)
-            .finish_non_exhaustive()
-    }
 }
 
 fn hmac(key: &[u8], message: &[u8]) -> [u8; 32] {
@@ -69,18 +61,6 @@ impl SessionKeys {
             Sealer::new(&half(&self.encrypt), &self.hmac_send, self.send),
             Opener::new(&half(&self.decrypt), &self.hmac_receive, self.receive),
         )
-    }
-
-    /// The verification of packets that this end sends.
-    #[must_use]
-    pub const fn send(&self) -> Verification {
-        self.send
-    }
-
-    /// The verification of packets from the far end.
-    #[must_use]
-    pub const fn receive(&self) -> Verification {
-        self.receive
     }
 
     /// This end's nonce, which only both ends know (§4.6.5).

@@ -57,7 +57,7 @@ fn keys_of(captured: &Captured<'_>, initiator: bool) -> SessionKeys {
     );
     let (near, far) = if initiator { (i, r) } else { (r, i) };
     let [near_said, far_said] = [near, far].map(|bytes| Component::parse(bytes).unwrap());
-    let (send, receive) = verification(&near_said, &far_said, &Policy::MIRROR).unwrap();
+    let (send, receive) = verification(&near_said, &far_said);
     SessionKeys::derive(captured.fact("dh_secret"), [near, far], send, receive)
 }
 
@@ -212,7 +212,7 @@ fn wishes_are_mirrored_and_requirements_kept() {
     };
     let result = |a, b| agree(sides, [a, b]).map(|(keys, _)| (keys.send, keys.receive));
     let of = |hmac_len, sequence| Verification { hmac_len, sequence };
-    use Wish::{Always, Mirror, Never, Required};
+    use Wish::{Always, Mirror, Never};
     let none = Verification::CHECKSUM;
     assert_eq!(
         result(with(Never, Never), with(Mirror, Mirror)),
@@ -228,7 +228,7 @@ fn wishes_are_mirrored_and_requirements_kept() {
         Ok((on, on))
     );
     assert_eq!(
-        result(with(Mirror, Mirror), with(Required, Required)),
+        result(with(Mirror, Mirror), with(Always, Always)),
         Ok((on, on))
     );
     let numbered = of(None, true);
@@ -236,14 +236,6 @@ fn wishes_are_mirrored_and_requirements_kept() {
         result(with(Never, Always), with(Mirror, Mirror)),
         Ok((numbered, numbered))
     );
-    assert!(matches!(
-        result(with(Never, Always), with(Required, Mirror)),
-        Err(Error::Required { .. })
-    ));
-    assert!(matches!(
-        result(with(Always, Required), with(Always, Never)),
-        Err(Error::Required { .. })
-    ));
 }
 
 #[test]

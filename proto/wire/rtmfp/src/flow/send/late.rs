@@ -29,7 +29,6 @@ impl Send {
         found.abandoned = true;
         found.payload = Payload::EMPTY;
         self.stats.queued_bytes -= found.len;
-        self.stats.abandoned += 1;
         let cut_to_the_end = found.wholly_cut;
         if let Some(at) = found.first.map(|first| first.max(self.first)) {
             let from = position(at, self.first).unwrap_or(0);

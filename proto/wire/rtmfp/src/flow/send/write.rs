@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::super::queue::{PieceState, position};
 use super::super::{MessageId, Outstanding, Priority};
 use super::{PROBE_EVERY, Send};
-use crate::chunk::{self, Chunk, Fragment, UserData};
+use crate::chunk::{self, Chunk, UserData};
 use crate::option::OptionList;
 use crate::wire::{NoRoom, Writer};
 
@@ -72,7 +72,6 @@ impl Send {
             let size = u16::try_from(out.len() - begun).unwrap_or(u16::MAX);
             let sequence = self.first + at as u64;
             if let Some(piece) = self.pieces.get_mut(at) {
-                self.stats.resent += u64::from(piece.ever_sent && !piece.abandoned);
                 piece.state = PieceState::InFlight(outstanding.send(self.id, sequence, size));
                 piece.ever_sent = true;
                 piece.sent_abandoned = piece.abandoned;
@@ -89,7 +88,6 @@ impl Send {
         &mut self,
         now: Instant,
         timeout: Duration,
-        understands_probe: bool,
         out: &mut Writer<'_>,
     ) -> Result<(), NoRoom> {
         let Some(probe) = &mut self.probe else {
@@ -97,23 +95,7 @@ impl Send {
         };
         probe.every = (probe.every * 2).min(PROBE_EVERY.1.max(timeout));
         probe.at = now + probe.every;
-        if understands_probe {
-            return Chunk::BufferProbe { flow: self.id }.write(out);
-        }
-        if self.acknowledged == 0 {
-            return Ok(());
-        }
-        Chunk::UserData(UserData {
-            flow: self.id,
-            sequence: self.acknowledged,
-            forward: self.acknowledged,
-            fragment: Fragment::Whole,
-            abandoned: true,
-            last: self.last == Some(self.acknowledged),
-            options: None,
-            data: &[],
-        })
-        .write(out)
+        Chunk::BufferProbe { flow: self.id }.write(out)
     }
 
     /// Selects what to send next (§3.6.2.3).

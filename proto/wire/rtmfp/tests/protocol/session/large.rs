@@ -41,7 +41,7 @@ impl Pair {
         for end in [HERE, THERE] {
             if self.ends[end]
                 .next_deadline()
-                .is_some_and(|due| due.at <= self.now)
+                .is_some_and(|due| due <= self.now)
             {
                 self.ends[end].handle_timeout(self.now);
             }
@@ -62,7 +62,7 @@ impl Pair {
         }
         if self.flying.is_empty() {
             let due = self.ends.each_ref().map(Session::next_deadline);
-            let due = due.into_iter().flatten().map(|due| due.at).min();
+            let due = due.into_iter().flatten().min();
             self.now = self.now.max(due.unwrap());
         }
         self.now += Duration::from_millis(5);

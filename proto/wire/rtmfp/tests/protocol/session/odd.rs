@@ -170,22 +170,6 @@ fn packets_with_time_critical_data_are_marked() {
 }
 
 #[test]
-fn receiving_time_critical_data_makes_other_sessions_yield() {
-    let mut played = Played::new();
-    let flow = played.open();
-    let neighbours = selvage_rtmfp::congestion::Neighbours {
-        received: Some(played.now),
-        ..selvage_rtmfp::congestion::Neighbours::default()
-    };
-    played.session.set_neighbours(neighbours);
-    played.write(flow, b"x");
-    assert!(header(&mut played).time_critical_reverse);
-    played.now += Duration::from_millis(800);
-    played.write(flow, b"x");
-    assert!(!header(&mut played).time_critical_reverse);
-}
-
-#[test]
 fn a_session_that_yields_grows_more_slowly() {
     // The window after an acknowledged round trip.
     let grown = |ask: bool| {

@@ -123,42 +123,30 @@ fn a_gap_is_announced_again_if_only_an_older_transmission_arrived() {
 }
 
 #[test]
-fn a_closed_window_is_probed_in_the_way_that_the_peer_supports() {
-    for (compatibility, probe) in [
-        (Compatibility::Standard, Seen::Probe),
-        (
-            Compatibility::Limited,
-            Seen::Data {
-                sequence: 1,
-                forward: 1,
-                abandoned: true,
-                last: false,
-                len: 0,
-            },
-        ),
-    ] {
-        let mut played = Played::with(Config {
-            compatibility,
-            ..Config::default()
-        });
-        let flow = played.open();
-        played.write(flow, b"one");
-        played.sent();
-        played.ack(flow, 0, 1, &[]);
-        played.write(flow, b"two");
-        assert!(played.sent().is_empty());
-        let probes = |sent: Vec<Vec<Seen>>| sent.concat().iter().filter(|it| **it == probe).count();
-        let first = played.wait(3500);
-        assert_eq!(probes(first), 1);
-        played.receive(&[Chunk::Ping(b"")]);
-        let second = played.wait(6500);
-        assert_eq!(probes(second), 1, "the distance grows");
-        played.ack(flow, 1, 1, &[]);
-        assert!(matches!(
-            played.sent()[0][..],
-            [.., Seen::Data { sequence: 2, .. }]
-        ));
-    }
+fn a_closed_window_is_probed() {
+    let mut played = Played::new();
+    let flow = played.open();
+    played.write(flow, b"one");
+    played.sent();
+    played.ack(flow, 0, 1, &[]);
+    played.write(flow, b"two");
+    assert!(played.sent().is_empty());
+    let probes = |sent: Vec<Vec<Seen>>| {
+        sent.concat()
+            .iter()
+            .filter(|it| **it == Seen::Probe)
+            .count()
+    };
+    let first = played.wait(3500);
+    assert_eq!(probes(first), 1);
+    played.receive(&[Chunk::Ping(b"")]);
+    let second = played.wait(6500);
+    assert_eq!(probes(second), 1, "the distance grows");
+    played.ack(flow, 1, 1, &[]);
+    assert!(matches!(
+        played.sent()[0][..],
+        [.., Seen::Data { sequence: 2, .. }]
+    ));
 }
 
 #[test]
@@ -357,7 +345,7 @@ fn after_a_burst_packets_follow_in_groups_at_the_pace_of_the_window() {
     let burst = played.sent().len();
     assert!((7..12).contains(&burst), "nothing was lost: {burst}");
     for group in 1..3 {
-        played.now = played.session.next_deadline().unwrap().at;
+        played.now = played.session.next_deadline().unwrap();
         assert_eq!(played.now, begun + pace * 6 * group);
         played.session.handle_timeout(played.now);
         assert_eq!(played.sent().len(), 6);
@@ -373,7 +361,7 @@ fn timeouts_grow_by_the_root_of_two_up_to_ten_seconds() {
     let mut times = vec![played.now];
     while times.len() < 8 {
         let due = played.session.next_deadline().unwrap();
-        let sent = played.wait(u64::try_from((due.at - played.now).as_millis()).unwrap() + 1);
+        let sent = played.wait(u64::try_from((due - played.now).as_millis()).unwrap() + 1);
         // The far end responds, but does not acknowledge data.
         played.receive(&[Chunk::PingReply(b"")]);
         if sent

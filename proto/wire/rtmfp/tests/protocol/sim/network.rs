@@ -148,7 +148,6 @@ impl Network {
         self.transmit();
         let deadlines = self.ends.iter().filter_map(|end| end.next_deadline());
         let next = deadlines
-            .map(|deadline| deadline.at)
             .chain(self.flying.peek().map(|Reverse(flying)| flying.at))
             .chain(self.rebind_at)
             .chain([until])
@@ -180,7 +179,7 @@ impl Network {
             }
         }
         for end in &mut self.ends {
-            if end.next_deadline().is_some_and(|due| due.at <= self.now) {
+            if end.next_deadline().is_some_and(|due| due <= self.now) {
                 end.handle_timeout(self.now);
             }
         }
