@@ -72,6 +72,8 @@ struct Visit {
     page: String,
     is_cross_origin: bool,
     state: watch::Sender<State>,
+    /// The changes of the gate since a request last reviewed the grant. `None` before the first request.
+    changes: Mutex<Option<watch::Receiver<()>>>,
     usage: Mutex<Usage>,
     /// Set whenever the player takes something.
     is_alive: Arc<AtomicBool>,
@@ -193,6 +195,7 @@ impl Visits {
         loop {
             match state.borrow_and_update().clone() {
                 State::Granted(grant) => {
+                    stay.visit.review(&grant, &self.0.gate).map_err(deny)?;
                     let has_own_visit = matches!(wanted, Wanted::Stream);
                     if is_preview
                         && has_own_visit
@@ -474,6 +477,7 @@ impl Visit {
             page: page.to_owned(),
             is_cross_origin,
             state: watch::Sender::new(state),
+            changes: Mutex::default(),
             usage: Mutex::new(Usage {
                 requests: 1,
                 last: Instant::now(),
@@ -485,6 +489,20 @@ impl Visit {
             is_live: AtomicBool::new(false),
             left: Notify::new(),
         }
+    }
+
+    /// The visit's task reviews the grant, too, but it may run after a change of the gate has been acknowledged.
+    fn review(&self, grant: &Grant<Play>, gate: &Gate) -> Result<(), Refusal> {
+        let mut changes = self.changes.lock();
+        if changes
+            .as_ref()
+            .is_none_or(|seen| seen.has_changed().unwrap_or(true))
+        {
+            let later = gate.changes();
+            grant.watch().review(gate)?;
+            *changes = Some(later);
+        }
+        Ok(())
     }
 
     fn is_unconditional(&self) -> bool {

@@ -4,11 +4,14 @@
 //! have touched. After a flood of downloads, that was over half of 512 MB. Returning pages at once costs some CPU time, so a server
 //! does it only if it has little memory.
 
-use libmimalloc_sys::{mi_collect, mi_option_purge_delay, mi_option_set_default};
+use libmimalloc_sys::{mi_collect, mi_option_set_default, mi_option_t, mi_option_use_numa_nodes};
 use node::budget::Budget;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+/// mimalloc's option `purge_delay`, in milliseconds. The bindings lack its name; a test checks its effect.
+const PURGE_DELAY: mi_option_t = mi_option_use_numa_nodes - 1;
 
 /// The largest memory limit of a small server.
 const SMALL_LIMIT_BYTES: u64 = 2 << 30;
@@ -29,7 +32,7 @@ pub fn configure() {
 fn return_pages_at_once() {
     // SAFETY: The function checks the number of the option, and stores an integer. Any value is valid at any time. The store is
     // not atomic, so `configure` runs before other threads exist.
-    unsafe { mi_option_set_default(mi_option_purge_delay, 0) }
+    unsafe { mi_option_set_default(PURGE_DELAY, 0) }
 }
 
 /// Collects the heap of this thread, and returns the pages that have been free for the purge delay.
