@@ -103,7 +103,10 @@ impl Client {
             tokio::select! {
                 () = has_passed => {}
                 () = recordings.until_withdrawn(&grant, &entries, generation) => {
-                    if let Some(own) = sent().and_then(|_| client.upgrade()) {
+                    // A grant that has ended closes the whole connection, when the shard reviews it.
+                    if let Some(own) = sent().and_then(|_| client.upgrade())
+                        && grant.watch().review(&own.context.settings.gate).is_ok()
+                    {
                         own.update(|state, now| state.give_up(&own, id, WITHDRAWN, now));
                     }
                 }
