@@ -84,7 +84,8 @@ fn parse_whole(path: &str) -> Option<StreamKey> {
     match parse(path) {
         Some((key, What::File(_))) => Some(key),
         Some((_, What::Playlist | What::Segment(_) | What::Init(_) | What::Sessions)) => None,
-        None => at(path),
+        // A channel's name alone could be meant as an application.
+        None => StreamKey::at_path(VhostName::default_vhost(), path).ok(),
     }
 }
 
