@@ -57,10 +57,13 @@ pub fn for_links(name: &str) -> io::Result<ForLinks> {
         authority
             .distinguished_name
             .push(DnType::CommonName, "Selvage links");
-        let authority = CertifiedIssuer::self_signed(authority, KeyPair::generate()?)?;
+        let authority = CertifiedIssuer::self_signed(
+            authority,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
+        )?;
         let (mut node, key) = (
             CertificateParams::new([name.to_owned()])?,
-            KeyPair::generate()?,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?,
         );
         node.distinguished_name.push(DnType::CommonName, name);
         node.extended_key_usages = vec![ServerAuth, ClientAuth];

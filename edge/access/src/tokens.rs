@@ -363,7 +363,7 @@ mod tests {
     /// A public key as a shared secret would let everybody sign.
     #[test]
     fn a_public_key_is_no_secret() {
-        let pair = rcgen::KeyPair::generate().unwrap();
+        let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let tokens = tokens(&pair.public_key_pem());
         let claims = json!({"on": "live"});
         let key = EncodingKey::from_ec_pem(pair.serialize_pem().as_bytes()).unwrap();

@@ -106,7 +106,8 @@ impl Authority {
             let (mut order, key) = match resume(&account, stored).await? {
                 Some(resumed) => resumed,
                 None => {
-                    let key = KeyPair::generate().map_err(local)?;
+                    let key =
+                        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(local)?;
                     let order = begin(&account, domain, replaces).await?;
                     let unfinished = Unfinished {
                         url: order.url().to_owned(),

@@ -135,7 +135,8 @@ impl Store {
         if let Some(key) = &self.account_key {
             return Ok(key.serialize_der().into());
         }
-        let key = KeyPair::generate()?;
+        // The ACME client signs only with this curve.
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let der = key.serialize_der();
         self.unsaved
             .insert(self.account_file.clone(), key.serialize_pem());

@@ -22,7 +22,10 @@ fn jwk(pair: &KeyPair) -> Value {
 
 #[test]
 fn a_public_key_verifies_in_each_supported_form() {
-    let (pair, other) = (KeyPair::generate().unwrap(), KeyPair::generate().unwrap());
+    let (pair, other) = (
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+    );
     let signer = EncodingKey::from_ec_der(&pair.serialize_der());
     let signature = crypto::sign(b"text", &signer, Algorithm::ES256).unwrap();
     let der = pair.subject_public_key_info();
@@ -94,7 +97,7 @@ fn each_key_of_a_file_has_its_own_family() {
 
 #[test]
 fn a_public_key_in_another_form_is_refused() {
-    let pair = KeyPair::generate().unwrap();
+    let pair = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let der = pair.subject_public_key_info();
     let (bare, jwk) = (STANDARD.encode(&der), jwk(&pair).to_string());
     let ssh = |kind: &str| {
@@ -130,7 +133,7 @@ fn a_public_key_in_another_form_is_refused() {
 
 #[test]
 fn keys_of_a_set_are_good_for_what_they_say() {
-    let signs = jwk(&KeyPair::generate().unwrap());
+    let signs = jwk(&KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let mut encrypts = signs.clone();
     encrypts["use"] = "enc".into();
     let (unknown, secret) = (json!({"kty": "AKP"}), json!({"kty": "oct", "k": "AAAA"}));
