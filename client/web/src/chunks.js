@@ -105,7 +105,7 @@ export class Decoder {
 
   /**
    * @param {Uint8Array} bytes
-   * @returns {{reply?: Uint8Array, messages: Message[]}}
+   * @returns {{reply?: Uint8Array<ArrayBuffer>, messages: Message[]}}
    */
   push(bytes) {
     this.received += bytes.length;

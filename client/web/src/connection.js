@@ -48,12 +48,14 @@ const [PROBE, PROBES_MAX] = [5000, 4];
 /** The host of a URL, whose query may have a key. @param {string} uri */
 export const hostOf = (uri) => uri.split(/[/?]/)[2] ?? "";
 
+/** @typedef {{netStatus: {info: Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}} ConnectionEvents */
+
 /**
  * A connection to an application, as in ActionScript. Events: `netStatus` with `info`, and `close`.
  *
  * The connection ends when its edge is lost, or is silent for 25 s while a call waits. After `close`, call `connect` again, and then
  * `play`, `publish`, and `connect` of each object.
- * @extends {Emitter<{netStatus: {info: Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}>}
+ * @extends {Emitter<ConnectionEvents>}
  */
 export class NetConnection extends Emitter {
   static {

@@ -5,6 +5,7 @@ import { MirroredObject } from "./mirrored.js";
 import { MultiConnection } from "./multi.js";
 import { CALL_FAILED, StatusError } from "./status.js";
 
+/** @typedef {import("./connection.js").ConnectionEvents} ConnectionEvents */
 /** @typedef {import("./status.js").Info} Info */
 
 /** How long `connect` waits for the other clusters when one has accepted the client, in milliseconds. */
@@ -20,7 +21,7 @@ const REDIAL_MS = 2000;
  * encoded once, and uploaded once for each cluster.
  *
  * Events: `netStatus` with `info`, whose `cluster` is an index into the URLs; `switch` when plays move; and `close`.
- * @extends {Emitter<{netStatus: {info: Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}>}
+ * @extends {Emitter<ConnectionEvents>}
  */
 export class MirrorConnection extends Emitter {
   /** The connection to each cluster, in the order of the URLs. @type {readonly MultiConnection[]} */

@@ -11,6 +11,7 @@ import { GRACE, Outcome } from "./outcome.js";
 import { CALL_FAILED, StatusError } from "./status.js";
 
 /**
+ * @typedef {import("./connection.js").ConnectionEvents} ConnectionEvents
  * @typedef {import("./connection.js").GetToken} GetToken
  * @typedef {import("./connection.js").Methods} Methods
  * @typedef {import("./connection.js").NetConnection} NetConnection
@@ -56,7 +57,7 @@ const LOCKS = ["selvage.lock", "selvage.unlock"];
  *
  * Events: `netStatus` with `info`, `switch` when another edge has taken over, `edge` with `uri` and `error` when one is connected
  * (`null`), lost or cannot be connected, and `close`.
- * @extends {Emitter<{netStatus: {info: Info}, close: {}, switch: {}, edge: {uri: string, error: Error | null}}>}
+ * @extends {Emitter<ConnectionEvents>}
  */
 export class MultiConnection extends Emitter {
   static {

@@ -25,6 +25,8 @@ const STARTS = ["NetStream.Play.Start", "NetStream.Publish.Start"];
 /** `play` begins with what is published now, or waits for it. */
 const LIVE_OR_RECORDED = -2;
 
+/** @typedef {{netStatus: {info: Info}}} StreamEvents */
+
 /**
  * A stream, as in ActionScript. Event: `netStatus` with `info`.
  *
@@ -40,7 +42,7 @@ const LIVE_OR_RECORDED = -2;
  * the video, the other track plays, and the status is `NetStream.Play.NoSupportedTrackFound`. `play` and `publish` fail after 30 s
  * without an answer.
  *
- * @extends {Emitter<{netStatus: {info: Info}}>}
+ * @extends {Emitter<StreamEvents>}
  */
 export class NetStream extends Emitter {
   static {

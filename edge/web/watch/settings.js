@@ -16,7 +16,7 @@ export class Settings {
 
   /** @param {(protocol: string) => void} onProtocol */
   constructor(onProtocol) {
-    this.#button.addEventListener("click", () => this.#setOpen(this.#panel.hidden));
+    this.#button.addEventListener("click", () => this.#setOpen(this.#panel.hidden !== false));
     document.addEventListener("pointerdown", ({ target }) => {
       if (target instanceof Node && !this.#panel.contains(target) && !this.#button.contains(target)) {
         this.#setOpen(false);
