@@ -269,9 +269,25 @@ impl Viewer {
     /// The edge refuses.
     #[track_caller]
     pub fn play(edge: SocketAddr, app: &str, name: &str) -> Self {
+        Self::play_from(edge, app, name, -2000.0)
+    }
+
+    /// Waits for a live stream, even if it has a recording.
+    ///
+    /// # Panics
+    /// The edge refuses.
+    #[track_caller]
+    pub fn play_live(edge: SocketAddr, app: &str, name: &str) -> Self {
+        Self::play_from(edge, app, name, -1000.0)
+    }
+
+    #[track_caller]
+    fn play_from(edge: SocketAddr, app: &str, name: &str, start: f64) -> Self {
         let mut raw = Raw::connect(edge, app).expect("the edge takes a viewer");
         let stream = raw.create_stream().expect("the edge gives a stream");
-        let code = raw.play(stream, name).expect("the edge answers a play");
+        let code = raw
+            .play_from(stream, name, start)
+            .expect("the edge answers a play");
         assert_eq!(code, "NetStream.Play.Start");
         let socket = raw.socket().try_clone().expect("a socket has two handles");
         let seen = Arc::new(Mutex::new(Seen::default()));

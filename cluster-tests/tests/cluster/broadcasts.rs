@@ -56,10 +56,21 @@ fn send(
     numbers: std::ops::Range<u32>,
 ) {
     let viewer = Viewer::play(edge, "live", &format!("choir?{link}"));
+    send_to(&viewer, encoder, session, numbers);
+}
+
+/// An encoder, and a viewer who gets all its frames. After a broadcast was hidden, a later viewer would skip a key frame.
+fn publish_to_viewer(edge: SocketAddr, link: &str) -> (Manual, Viewer) {
+    let viewer = Viewer::play_live(edge, "live", &format!("choir?{link}"));
+    (Manual::publish(edge, "choir"), viewer)
+}
+
+/// Sends frames, and waits until the viewer has them.
+fn send_to(viewer: &Viewer, encoder: &mut Manual, session: u32, numbers: std::ops::Range<u32>) {
     let number = numbers.end - 1;
     encoder.send(session, numbers);
     until("the frames have passed the origin", SOON, || {
-        watched(&viewer).contains(&FrameId { session, number })
+        watched(viewer).contains(&FrameId { session, number })
     });
 }
 

@@ -298,11 +298,19 @@ impl Raw {
     /// # Errors
     /// The connection breaks.
     pub fn play(&mut self, stream: u32, name: &str) -> io::Result<String> {
+        self.play_from(stream, name, -2000.0)
+    }
+
+    /// As [`Self::play`], with the argument `start` in milliseconds.
+    ///
+    /// # Errors
+    /// The connection breaks.
+    pub fn play_from(&mut self, stream: u32, name: &str, start: f64) -> io::Result<String> {
         self.command(
             stream,
             "play",
             0.0,
-            &[Amf::Null, Amf::text(name), Amf::Number(-2000.0)],
+            &[Amf::Null, Amf::text(name), Amf::Number(start)],
         )?;
         loop {
             let code = self.next_status()?;

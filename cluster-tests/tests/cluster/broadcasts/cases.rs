@@ -11,12 +11,12 @@ use selvage_cluster_tests::lab::raw::dial;
 use selvage_cluster_tests::lab::{PLAYER, SOON, Viewer, http, until, until_some};
 use serde_json::{Value, json};
 
-use super::{create, frames_at, segments, send, until_off_air};
+use super::{create, frames_at, publish_to_viewer, segments, send, send_to, until_off_air};
 use crate::product::site::{Api, Site};
 
 fn show(site: &Site, link: &str, session: u32) -> Value {
-    let mut encoder = Manual::publish(site.public(0), "choir");
-    send(&mut encoder, (site.public(0), link), session, 0..100);
+    let (mut encoder, viewer) = publish_to_viewer(site.public(0), link);
+    send_to(&viewer, &mut encoder, session, 0..100);
     let shown = site.edges[0].must("GET /broadcasts/latest?stream=live/choir");
     assert_eq!(shown["state"], "on_air");
     encoder.finish();

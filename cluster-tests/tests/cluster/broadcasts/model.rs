@@ -8,7 +8,7 @@ use std::time::Instant;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, frames_in};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Viewer, ports, until};
 use serde_json::json;
 use sim::privacy::{
     Act, Audience, BATCH, Counts, Frame, Name, RENDITION, Stage, Visibility, judge,
@@ -17,7 +17,7 @@ use tempfile::TempDir;
 
 use super::renditions::{RULE, until_known};
 use super::stranger::Stranger;
-use super::{create, frames_at, segments, send, until_off_air};
+use super::{create, frames_at, publish_to_viewer, segments, send_to, until_off_air};
 use crate::product::site::Api;
 
 /// The session of the frames with which a backup encoder shows that it is ready.
@@ -33,7 +33,9 @@ struct Serve {
     /// The number of the last backup, and the link that it has.
     backup: (u32, String),
     encoder: Option<Manual>,
-    /// The priority of that encoder.
+    /// A viewer from before the newest publish.
+    viewer: Option<Viewer>,
+    /// The priority of the encoder.
     priority: u32,
     /// Every segment that any playlist has named.
     seen: BTreeSet<String>,
@@ -49,6 +51,7 @@ impl Serve {
             ticket: None,
             backup: (0, String::new()),
             encoder: None,
+            viewer: None,
             priority: 1,
             seen: BTreeSet::new(),
         };
@@ -166,7 +169,8 @@ impl Stage for Serve {
     fn act(&mut self, act: Act) {
         match act {
             Act::Publish(_) => {
-                (self.encoder, self.priority) = (Some(Manual::publish(self.edge(), "choir")), 1);
+                let (encoder, viewer) = publish_to_viewer(self.edge(), &self.link);
+                (self.encoder, self.viewer, self.priority) = (Some(encoder), Some(viewer), 1);
             }
             Act::TakeOver(_) => self.take_over(),
             Act::Leave => self.encoder.take().unwrap().finish(),
@@ -255,14 +259,10 @@ impl Stage for Serve {
     }
 
     fn send(&mut self, frames: &[Frame]) {
-        let (edge, (session, first)) = (self.edge(), frames[0]);
+        let (session, first) = frames[0];
         let numbers = first..frames[frames.len() - 1].1 + 1;
-        send(
-            self.encoder.as_mut().unwrap(),
-            (edge, &self.link),
-            session,
-            numbers,
-        );
+        let (viewer, encoder) = (self.viewer.as_ref(), self.encoder.as_mut());
+        send_to(viewer.unwrap(), encoder.unwrap(), session, numbers);
     }
 
     fn on_air(&mut self) -> Name {

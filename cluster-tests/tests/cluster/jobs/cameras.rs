@@ -11,8 +11,21 @@ use super::pull::{plays_with_audio, pull};
 use super::rtsp::shows;
 use super::stage::{Site, encoder, with};
 
-/// One session comes to last, and after a restart FFmpeg is the first choice.
-fn is_read(habit: Habit, ffmpeg: Ffmpeg) {
+/// FFmpeg takes over from our own reader, and is the first choice after a restart.
+fn is_read_by_ffmpeg(habit: Habit, ffmpeg: Ffmpeg) {
+    assert_eq!(read_twice(habit, ffmpeg).count("Selvage door"), 1);
+}
+
+fn is_read_without_ffmpeg(habit: Habit) {
+    let camera = read_twice(habit, Ffmpeg::Legacy);
+    assert_eq!(
+        (camera.count("Selvage door"), camera.count("Lavf door")),
+        (2, 0)
+    );
+}
+
+/// Waits until one session lasts, and restarts the pull.
+fn read_twice(habit: Habit, ffmpeg: Ffmpeg) -> RtspCamera {
     let camera = RtspCamera::start(move |_, _| Script {
         audio: Some("PCMA/8000"),
         habit: Some(habit),
@@ -29,32 +42,32 @@ fn is_read(habit: Habit, ffmpeg: Ffmpeg) {
     until("the pull is back", PLAYER, || {
         camera.count("PLAY door") > sessions
     });
-    assert_eq!(camera.count("Selvage door"), 1);
+    camera
 }
 
 #[test]
 fn a_nonce_may_be_stale_at_a_keep_alive() {
-    is_read(Habit::RenewsNonceAfter("PLAY"), Ffmpeg::Legacy);
+    is_read_without_ffmpeg(Habit::RenewsNonceAfter("PLAY"));
 }
 
 #[test]
 fn a_nonce_may_be_stale_at_setup() {
-    is_read(Habit::RenewsNonceAfter("DESCRIBE"), Ffmpeg::Modern);
+    is_read_by_ffmpeg(Habit::RenewsNonceAfter("DESCRIBE"), Ffmpeg::Modern);
 }
 
 #[test]
 fn keep_alives_may_stay_unanswered() {
-    is_read(Habit::IgnoresKeepAlives, Ffmpeg::Modern);
+    is_read_by_ffmpeg(Habit::IgnoresKeepAlives, Ffmpeg::Modern);
 }
 
 #[test]
 fn lines_may_end_with_a_bare_line_feed() {
-    is_read(Habit::BareLineFeeds, Ffmpeg::Legacy);
+    is_read_by_ffmpeg(Habit::BareLineFeeds, Ffmpeg::Legacy);
 }
 
 #[test]
 fn video_may_lack_its_clock_rate() {
-    is_read(Habit::NoClockRate, Ffmpeg::Legacy);
+    is_read_without_ffmpeg(Habit::NoClockRate);
 }
 
 #[test]

@@ -20,6 +20,8 @@ const FOLLOWER: &str = r#"
     const [url, token] = process.argv.slice(1);
     const authorized = (input, init) => fetch(input, { ...init, headers: { ...init.headers, Authorization: `Bearer ${token}` } });
     const source = new (require("eventsource").EventSource)(url, { fetch: authorized });
+    // The pause before a new connection does not keep the process alive.
+    setInterval(() => {}, 1e9);
     source.addEventListener("overview", () => console.error("overview"));
     source.onerror = () => console.error("disconnected");
     for (const type of ["stream.began", "stream.ended", "missed"]) {

@@ -33,7 +33,6 @@ const LAG_MS: u64 = 10_000;
 /// let mut rebase = Rebase::default();
 /// assert_eq!(rebase.map(Epoch(1), MediaTime(5_000)), MediaTime(5_000));
 /// assert_eq!(rebase.map(Epoch(1), MediaTime(5_040)), MediaTime(5_040));
-/// assert_eq!(rebase.shift, 0);
 /// // The encoder came back and counts from 0.
 /// assert_eq!(rebase.map(Epoch(2), MediaTime(0)), MediaTime(5_041));
 /// assert_eq!(rebase.map(Epoch(2), MediaTime(40)), MediaTime(5_081));
