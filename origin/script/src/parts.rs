@@ -45,7 +45,12 @@ const METHODS: &str = "assign concat defineProperty every exec filter find flatM
 static BOUND: LazyLock<Vec<(&str, String)>> = LazyLock::new(|| {
     let globals = GLOBALS.replace(' ', ", ");
     let bind = |text: &str| {
-        let text = METHODS.split(' ').fold(text.to_owned(), |text, name| {
+        // Every instance keeps the text of each function. No string of a part spans lines.
+        let code = text.lines().map(str::trim_start);
+        let code: Vec<_> = code
+            .map(|line| if line.starts_with("//") { "" } else { line })
+            .collect();
+        let text = METHODS.split(' ').fold(code.join("\n"), |text, name| {
             let kept = text.replace(&format!(".{name}("), &format!(".__{name}("));
             // A spread is no member.
             kept.replace(&format!("...__{name}("), &format!("...{name}("))
