@@ -144,7 +144,7 @@ impl Recordings {
 
     async fn serve(self: Arc<Self>, sender: &Arc<Sender>, path: &str) -> Response {
         let Some((key, what)) = parse(path) else {
-            if let Some(key) = parse_whole(path).filter(|_| page::is_wanted(&sender.headers)) {
+            if let Some(key) = at(path).filter(|_| page::is_wanted(&sender.headers)) {
                 // The page takes the stream from its URL.
                 if !path.contains('/') {
                     let full = format!("{}?{}", key.path(), sender.query());

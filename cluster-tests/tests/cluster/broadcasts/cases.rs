@@ -11,14 +11,15 @@ use selvage_cluster_tests::lab::raw::dial;
 use selvage_cluster_tests::lab::{PLAYER, SOON, Viewer, http, until, until_some};
 use serde_json::{Value, json};
 
-use super::{create, frames_at, publish_to_viewer, segments, send, send_to, until_off_air};
+use super::{create, frames_at, segments, send, until_off_air};
 use crate::product::site::{Api, Site};
 
-fn show(site: &Site, link: &str, session: u32) -> Value {
-    let (mut encoder, viewer) = publish_to_viewer(site.public(0), link);
-    send_to(&viewer, &mut encoder, session, 0..100);
-    let shown = site.edges[0].must("GET /broadcasts/latest?stream=live/choir");
-    assert_eq!(shown["state"], "on_air");
+fn show(site: &Site, session: u32) -> Value {
+    let mut encoder = Manual::publish(site.public(0), "choir");
+    encoder.send(session, 0..100);
+    let shown = site.edges[0].until("/broadcasts/latest?stream=live/choir", |latest| {
+        latest["state"] == "on_air"
+    });
     encoder.finish();
     until_off_air(&site.edges[0]);
     shown["id"].clone()
@@ -28,10 +29,10 @@ fn show(site: &Site, link: &str, session: u32) -> Value {
 fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
     let site = Site::start(3, 1);
     let (api, edge) = (&site.edges[0], site.public(0));
-    let link = create(api, false);
-    let check = show(&site, &link, 1);
+    create(api, false);
+    let check = show(&site, 1);
     site.command(api, &format!("broadcast visibility choir {check} Hidden"));
-    let concert = show(&site, &link, 2);
+    let concert = show(&site, 2);
     site.command(api, "broadcast name choir latest Concert");
     let listed = site.command(api, "broadcast list live/choir");
     let words = Vec::from_iter(
@@ -69,7 +70,8 @@ fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
 fn a_trim_holds_for_files_segments_and_plays_and_can_be_undone() {
     let site = Site::start(1, 1);
     let (api, edge) = (&site.edges[0], site.public(0));
-    show(&site, &create(api, false), 1);
+    create(api, false);
+    show(&site, 1);
     until("the edge has the recording", SOON, || {
         frames_at(edge, ".flv").len() == 100
     });

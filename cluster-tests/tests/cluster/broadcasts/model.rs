@@ -260,7 +260,13 @@ impl Stage for Serve {
 
     fn send(&mut self, frames: &[Frame]) {
         let (session, first) = frames[0];
-        let numbers = first..frames[frames.len() - 1].1 + 1;
+        let mut numbers = first..frames[frames.len() - 1].1 + 1;
+        if first == 0 {
+            // A viewer who first looks at a whole burst would join at its last key frame.
+            self.encoder.as_mut().unwrap().send(session, 0..1);
+            self.api().must("GET /streams");
+            numbers.start = 1;
+        }
         let (viewer, encoder) = (self.viewer.as_ref(), self.encoder.as_mut());
         send_to(viewer.unwrap(), encoder.unwrap(), session, numbers);
     }
