@@ -59,7 +59,8 @@ fn send(
     send_to(&viewer, encoder, session, numbers);
 }
 
-/// An encoder, and a viewer who gets all its frames. After a broadcast was hidden, a later viewer would skip a key frame.
+/// Connects a viewer, and then an encoder. For a minute after a broadcast was hidden, a viewer who joins a running publish
+/// gets no frames until the next key frame.
 fn publish_to_viewer(edge: SocketAddr, link: &str) -> (Manual, Viewer) {
     let viewer = Viewer::play_live(edge, "live", &format!("choir?{link}"));
     (Manual::publish(edge, "choir"), viewer)

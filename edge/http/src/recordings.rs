@@ -84,7 +84,7 @@ fn parse_whole(path: &str) -> Option<StreamKey> {
     match parse(path) {
         Some((key, What::File(_))) => Some(key),
         Some((_, What::Playlist | What::Segment(_) | What::Init(_) | What::Sessions)) => None,
-        // A channel's name alone could be meant as an application.
+        // A deletion needs the whole path: `live` could name a channel or an application.
         None => StreamKey::at_path(VhostName::default_vhost(), path).ok(),
     }
 }

@@ -135,7 +135,7 @@ impl Store {
         if let Some(key) = &self.account_key {
             return Ok(key.serialize_der().into());
         }
-        // The ACME client signs only with this curve.
+        // `instant_acme` accepts only P-256 account keys.
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
         let der = key.serialize_der();
         self.unsaved

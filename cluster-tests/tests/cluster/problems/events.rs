@@ -20,7 +20,7 @@ const FOLLOWER: &str = r#"
     const [url, token] = process.argv.slice(1);
     const authorized = (input, init) => fetch(input, { ...init, headers: { ...init.headers, Authorization: `Bearer ${token}` } });
     const source = new (require("eventsource").EventSource)(url, { fetch: authorized });
-    // The pause before a new connection does not keep the process alive.
+    // Without a timer, Node.js would exit while `eventsource` waits to reconnect.
     setInterval(() => {}, 1e9);
     source.addEventListener("overview", () => console.error("overview"));
     source.onerror = () => console.error("disconnected");

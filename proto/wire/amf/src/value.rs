@@ -161,7 +161,7 @@ impl Value {
         }
     }
 
-    /// The values directly inside a container, with the keys of a dictionary.
+    /// The values directly inside this value. A dictionary's keys count as values, too.
     pub fn children(&self) -> impl Iterator<Item = &Self> {
         let (items, entries): (&[Self], &[(Self, Self)]) = match self {
             Self::StrictArray(items) => (items, &[]),
@@ -190,7 +190,7 @@ impl Value {
             .chain(entries.iter().flat_map(|(key, value)| [key, value]))
     }
 
-    /// Whether only AMF3 can express the value itself, whatever is inside it.
+    /// Whether the value's own type needs AMF3. Its [children](Self::children) are not checked.
     #[must_use]
     pub fn is_of_amf3(&self) -> bool {
         matches!(

@@ -20,7 +20,7 @@ use crate::wire::ToOrigin;
 /// The first session of a life of an edge, its own. The IDs of the others are counted from it.
 pub(super) fn family(random: &mut model::SplitMix, prefix: Option<u32>) -> SessionId {
     let random = u128::from(random.draw());
-    // A life counts its sessions in the bits below.
+    // The low bits stay zero, because the edge numbers its further sessions in them.
     SessionId(prefix.map_or(random << 64, |prefix| {
         u128::from(prefix) << 96 | random >> 8 << 40
     }))
