@@ -49,12 +49,6 @@ const RECONNECT: Reconnect = Reconnect {
 /// Changes are collected for this long, since many jobs may start together.
 const COLLECT: Duration = Duration::from_millis(30);
 
-/// How often an FFmpeg that cannot be used is checked again.
-const FFMPEG_AGAIN: Duration = Duration::from_secs(5);
-
-/// Former names of rules that are reported. See [`Report::replaced`].
-const REPLACED_MAX: usize = 64;
-
 /// The jobs of this edge. Clones are the same.
 #[derive(Clone, Default)]
 pub struct Running(Arc<Mutex<BTreeMap<JobId, Entry>>>);
@@ -263,23 +257,7 @@ impl Worker {
             .collect();
         let before = std::mem::replace(&mut self.rules, Arc::new(now));
         let (report, now) = (&mut self.report, &self.rules);
-        // The default name of a push depends on its key.
-        let has_successor = |old: &&About| {
-            let mut new = now.values().filter(|it| !before.contains_key(&it.name));
-            new.any(|it| {
-                (it.kind, &it.streams, &it.target) == (old.kind, &old.streams, &old.target)
-            })
-        };
-        let gone = before.values().filter(|it| !now.contains_key(&it.name));
-        let replaced: Vec<_> = gone
-            .filter(has_successor)
-            .map(|it| it.name.clone())
-            .collect();
-        report.replaced.retain(|it| !now.contains_key(it));
-        report.replaced.extend(replaced);
-        report
-            .replaced
-            .drain(..report.replaced.len().saturating_sub(REPLACED_MAX));
+        report.note_replaced(&before, now);
         (report.hosts, report.loaded_ms) = (hosts, node::clock::now_ms());
 
         if self.plan.is_none() {
@@ -400,16 +378,12 @@ impl Worker {
             starting_soon,
             served,
         });
-        let is_taken = |rule: &Rule| match rule.about.kind {
-            Kind::Exchange => !self.report.is_draining,
-            Kind::Push | Kind::Pull | Kind::Renditions | Kind::Fallback | Kind::Conversion => {
-                self.report.is_worker
-            }
-        };
         let offers: Vec<_> = offers
             .into_iter()
-            .filter_map(|offer| Some((self.rule(&offer)?, offer)))
-            .filter(|(rule, offer)| is_taken(rule) || self.runs(&offer.id, rule))
+            .filter_map(|offer| Some((self.report.rule_of(&offer, &self.configured)?, offer)))
+            .filter(|(rule, offer)| {
+                self.report.takes(rule.about.kind) || self.runs(&offer.id, rule)
+            })
             .collect();
         self.keep(offers).await;
         let catalog = self.context.streams.jobs().catalog();
@@ -436,18 +410,6 @@ impl Worker {
             self.configured.insert(DEFAULT_RULE.to_owned(), rule);
         }
         self.rules = Arc::new(rules);
-    }
-
-    /// The rule of an offer. The origin has checked the hosts, too, but this edge makes the connection.
-    fn rule(&self, offer: &Offer) -> Option<Rule> {
-        let Some(stored) = &offer.stored else {
-            let configured = self.configured.get(&offer.id.rule).cloned();
-            return configured.or_else(|| conversion::rule(&offer.id.rule));
-        };
-        let rule = Rule::new(stored.clone()).ok()?;
-        let (listed, takes_confirmed) = (&self.report.hosts, self.report.takes_confirmed);
-        let is_allowed = rule.about.refused_host(listed, takes_confirmed).is_none();
-        (is_allowed && stored.ca.is_none()).then_some(rule)
     }
 
     fn runs(&self, id: &JobId, rule: &Rule) -> bool {
@@ -483,12 +445,7 @@ impl Worker {
         let listed: Arc<[String]> = self.report.hosts.as_slice().into();
         let mut running = self.running.lock();
         for (id, (rule, offer)) in offers {
-            // A confirmation covers the hosts that the rule names, and none that they redirect to.
-            let named = rule.about.hosts.iter().map(|it| it.name.clone());
-            let hosts = match rule.about.is_confirmed && self.report.takes_confirmed {
-                true => listed.iter().cloned().chain(named).collect(),
-                false => listed.clone(),
-            };
+            let hosts = self.report.hosts_for(&rule.about, &listed);
             if let Some(entry) = running.get(&id) {
                 entry.job.update(&offer, &hosts);
             } else if let Some(job) =
@@ -503,12 +460,8 @@ impl Worker {
     /// Looks at FFmpeg when a rule first needs it, and again for as long as it cannot be used. The check runs in a task, because
     /// a worker that stops reporting loses all its jobs.
     fn check_ffmpeg(&mut self, rules: &[About]) {
-        let is_due =
-            |at: Instant| self.report.lacks_ffmpeg.is_some() && at.elapsed() >= FFMPEG_AGAIN;
-        if !self.report.is_worker
-            || !self.ffmpeg_check.is_empty()
-            || !self.ffmpeg_checked.is_none_or(is_due)
-        {
+        let since_last = self.ffmpeg_checked.map(|at| at.elapsed());
+        if !self.ffmpeg_check.is_empty() || !self.report.is_ffmpeg_check_due(since_last) {
             return;
         }
         let Some(rule) = rules.iter().find(|it| it.needs_ffmpeg) else {

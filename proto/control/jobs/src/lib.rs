@@ -59,6 +59,7 @@ pub mod srt;
 pub mod transcoder;
 pub mod via;
 pub mod wire;
+mod worker;
 
 pub use catalog::Catalog;
 pub use retries::{BUSY, Retries, is_busy};

@@ -20,3 +20,4 @@ mod rules;
 mod runner;
 mod secrets;
 mod srt_urls;
+mod workers;
