@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use flv::file::{Reader, Tag};
-use jobs::ffmpeg::Overrun;
+use jobs::ffmpeg::{ErrorLog, Overrun, last_lines};
 use jobs::wire::Failure;
 use parking_lot::Mutex;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -78,10 +78,6 @@ const VARIABLES: [&str; 9] = [
 
 /// FFmpeg runs with this much less priority, so that it does not delay viewers.
 const NICE: i32 = 5;
-
-/// Bytes of its standard error that are kept, and the lines of them that a failure shows.
-const SAID_MAX: usize = 8 * 1024;
-const LINES_SHOWN: usize = 3;
 
 const READ_SIZE: usize = 64 * 1024;
 
@@ -361,62 +357,21 @@ fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
     Ok(command)
 }
 
-/// Reads a standard error to its end. Returns its last whole lines: a part of a line may have a part of a secret.
+/// Reads a standard error to its end. Returns its last whole lines.
 async fn listen(
     mut errors: ChildStderr,
     wrong_passphrases: Arc<AtomicU64>,
     overrun: watch::Sender<Option<Overrun>>,
 ) -> String {
-    let (mut said, mut is_within_line) = (Vec::new(), false);
-    while let Ok(read @ 1..) = errors.read_buf(&mut said).await {
-        // An SRT listener goes on after a refused handshake, so its end would be too late to tell.
-        let old = &said[..said.len() - read];
-        let line = old
-            .iter()
-            .rposition(|it| *it == b'\n')
-            .map_or(0, |end| end + 1);
-        let new = String::from_utf8_lossy(&said[line..]);
-        if jobs::ffmpeg::names_wrong_passphrase(&new) {
+    let mut log = ErrorLog::default();
+    while let Ok(read @ 1..) = errors.read_buf(log.buffer()).await {
+        let signs = log.handle_read(read);
+        if signs.has_wrong_passphrase {
             wrong_passphrases.fetch_add(1, Ordering::Relaxed);
         }
-        if let Some(found) = jobs::ffmpeg::overrun(&new)
-            && !matches!(*overrun.borrow(), Some(Overrun::Frame(_)))
-        {
-            overrun.send_replace(Some(found));
-        }
-        if said.len() > 2 * SAID_MAX {
-            said.drain(..said.len() - SAID_MAX);
-            is_within_line = true;
+        if signs.overrun.is_some() {
+            overrun.send_replace(signs.overrun);
         }
     }
-    let said = String::from_utf8_lossy(&said);
-    said.split_inclusive('\n')
-        .skip(is_within_line.into())
-        .filter(|it| it.ends_with('\n'))
-        .collect()
-}
-
-/// The last different lines, without the addresses in FFmpeg's prefixes, which differ in each run.
-fn last_lines(said: &str) -> String {
-    if said.contains("Protocol not found") {
-        return "this build of FFmpeg lacks the protocol of the URL".to_owned();
-    }
-    let mut lines = Vec::new();
-    for line in said.lines().rev() {
-        let line = line
-            .rsplit_once("] ")
-            .filter(|_| line.starts_with('['))
-            .map_or(line, |(_, rest)| rest)
-            .trim()
-            .trim_start_matches("pipe:0: ");
-        // From release 7 on, it repeats the reason in these lines.
-        let is_empty = line.is_empty() || line.starts_with("Error opening input file");
-        if !is_empty && !lines.contains(&line) && lines.len() < LINES_SHOWN {
-            lines.insert(0, line);
-        }
-    }
-    match lines.is_empty() {
-        true => "it gave no reason".to_owned(),
-        false => lines.join("; ").replace(char::is_control, " "),
-    }
+    log.whole_lines()
 }

@@ -1,10 +1,13 @@
 //! The arguments of FFmpeg, for releases from 5.1 on. None of them has a URL or the name of a stream, because every user
 //! of a machine can read arguments.
 
+mod error_log;
+
 use model::{Kind, StreamKey};
 use segment::inventory::Inventory;
 use segment::{Colours, Look};
 
+pub use self::error_log::{ErrorLog, Signs, last_lines};
 use crate::endpoint::{Endpoint, Scheme};
 use crate::ladder::AUDIO_BITRATE;
 use crate::memory::Size;

@@ -10,6 +10,7 @@ mod cameras;
 mod continuity;
 mod conversions;
 mod destinations;
+mod error_log;
 mod exchanges;
 mod fallback;
 mod machines;
