@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use flv::file::Tag;
 use futures_util::future::{select_all, try_join_all};
-use jobs::ffmpeg::{Bounds, Overrun};
+use jobs::ffmpeg::Bounds;
 use jobs::limits::STALL;
-use jobs::memory::{NO_MEMORY, Price, Size};
-use jobs::transcoder::{Outputs, Start, Transcoder, inventory};
+use jobs::memory::{Price, Size};
+use jobs::transcoder::{BEHIND_MS, FrameLimit, Outputs, Start, Transcoder, Watchdog, inventory};
 use jobs::wire::{Failure, State};
 use model::{Class, Kind, MediaTime, Position, StreamKey};
 use node::telemetry::frames::{KeyValue, Passing};
@@ -25,12 +25,6 @@ use edge_access::Grant;
 use edge_egress::frame_traces;
 use edge_egress::tap::Tap;
 use edge_ingest::{Options, Source};
-
-/// An FFmpeg that fails after it has worked for this long is replaced at once. Otherwise the job backs off.
-const WORKED: Duration = Duration::from_secs(2);
-
-/// FFmpeg counts as behind from this lag on, in milliseconds. Encoders keep a few frames in any case.
-const BEHIND_MS: u64 = 2_000;
 
 /// How long FFmpeg may take to start, and to encode a few frames. A decoder that keeps slides delays a session by this much.
 const PAST_WITHIN: Duration = Duration::from_secs(5);
@@ -49,12 +43,10 @@ struct Session<'a> {
     next: Position,
     outputs: Outputs,
     source: Inventory,
-    /// The largest frames that the source has declared or sent.
-    size: Size,
+    limit: FrameLimit,
     transcoder: Transcoder,
     renditions: Vec<Source>,
-    /// When the present FFmpeg first wrote something.
-    working_since: Option<Instant>,
+    watchdog: Watchdog,
     /// Until when the renditions wait for FFmpeg to encode the sparse frames from before the session.
     past_until: Option<Instant>,
     /// The traced frames that FFmpeg has not returned yet: the index of the rendition, and the time of the frame.
@@ -127,11 +119,11 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 tap: &tap,
                 next: start.at,
                 transcoder: Transcoder::new(outputs.clone(), &source, &start),
+                limit: FrameLimit::new(size, &outputs),
                 outputs,
                 source,
-                size,
                 renditions,
-                working_since: None,
+                watchdog: Watchdog::default(),
                 past_until: Some(Instant::now() + PAST_WITHIN),
                 traced: Vec::new(),
             };
@@ -202,17 +194,14 @@ pub(super) async fn open(
 impl Session<'_> {
     async fn run(&mut self) -> Result<End, Failure> {
         loop {
-            self.working_since = None;
+            self.watchdog = Watchdog::default();
             match self.run_ffmpeg().await {
                 Ok(Exit::Ended(end)) => return Ok(end),
                 Ok(Exit::Outdated) => continue,
                 Ok(Exit::Concluded) => {}
                 Err(failure) => {
-                    let has_worked = self.working_since.is_some_and(|it| it.elapsed() >= WORKED);
-                    // WebRTC viewers have heard the audio of the missed frames, so the next attempt begins at the live point.
-                    let is_late =
-                        self.outputs.is_for_webrtc && self.transcoder.lag_ms() >= BEHIND_MS;
-                    if failure.code != "ffmpeg" || !has_worked || is_late {
+                    let (lag_ms, now) = (self.transcoder.lag_ms(), Instant::now().into_std());
+                    if !self.watchdog.restarts(&failure, &self.outputs, lag_ms, now) {
                         return Err(failure);
                     }
                     self.job.fail(failure);
@@ -236,14 +225,14 @@ impl Session<'_> {
         let (settings, (videos, rate)) =
             (&self.job.context.settings, self.transcoder.begin_process());
         let bounds = Bounds {
-            size: self.size,
+            size: self.limit.size(),
             threads: *THREADS,
         };
         let arguments = |pipes: &[i32]| {
             jobs::ffmpeg::transcode(&videos, rate, bounds, &settings.encoder, pipes)
         };
         let launch = Launch {
-            permit: permit(self.job, &self.outputs, self.size)?,
+            permit: permit(self.job, &self.outputs, self.limit.size())?,
             has_ceiling: settings.encoder.is_empty(),
             outputs: self.outputs.names().len(),
         };
@@ -256,7 +245,7 @@ impl Session<'_> {
         let (mut unwritten, mut is_concluded) = (Bytes::new(), false);
         // The input has ended before the stream, because the video has changed.
         let mut is_reshaped = false;
-        let (mut checks, mut progress) = (interval(STALL / 10), Instant::now());
+        let mut checks = interval(STALL / 10);
         while !pipes.is_empty() {
             while !is_concluded && self.transcoder.wants_frames() {
                 let at = self.next;
@@ -282,7 +271,7 @@ impl Session<'_> {
                         self.source.note(&frame);
                         self.transcoder.push(&frame);
                         let is_picture = matches!(frame.class, Class::Key | Class::Delta);
-                        if is_picture && self.enlarge(declared_size(&self.source)) {
+                        if is_picture && self.limit.enlarge(declared_size(&self.source)) {
                             return Ok(Exit::Outdated);
                         }
                     }
@@ -301,7 +290,7 @@ impl Session<'_> {
             if self.past_until.is_none() {
                 self.publish().await?;
             }
-            if self.meets_larger_frames(&ffmpeg)? {
+            if self.limit.handle_overrun(ffmpeg.overrun())? {
                 return Ok(Exit::Outdated);
             }
             if unwritten.is_empty() {
@@ -324,8 +313,7 @@ impl Session<'_> {
                 },
                 (index, tag) = next_tag(&mut pipes) => match tag? {
                     Some(tag) => {
-                        progress = Instant::now();
-                        self.working_since.get_or_insert(progress);
+                        self.watchdog.handle_output(Instant::now().into_std());
                         self.job.enter(State::Running);
                         self.transcoder.handle_output(pipes[index].0, tag);
                     }
@@ -337,17 +325,16 @@ impl Session<'_> {
                     let lag_ms = self.transcoder.lag_ms();
                     self.job.set_lag(lag_ms);
                     self.job.set_behind(self.transcoder.expects_output() && lag_ms >= BEHIND_MS);
-                    if !is_concluded && !self.transcoder.expects_output() {
-                        progress = now;
-                    } else if now >= progress + STALL {
+                    let is_awaited = is_concluded || self.transcoder.expects_output();
+                    if let Err(stalled) = self.watchdog.check(is_awaited, now.into_std()) {
                         self.job.note_timeout();
-                        return Err(Failure::new("ffmpeg", &format!("FFmpeg has written nothing for {} s", STALL.as_secs())));
+                        return Err(stalled);
                     }
                 }
             }
         }
         let ended = ffmpeg.ended(str::to_owned).await;
-        if self.meets_larger_frames(&ffmpeg)? {
+        if self.limit.handle_overrun(ffmpeg.overrun())? {
             return Ok(Exit::Outdated);
         }
         ended?;
@@ -359,34 +346,8 @@ impl Session<'_> {
         if !is_reshaped {
             return Ok(Exit::Concluded);
         }
-        self.enlarge(declared_size(&self.source));
+        self.limit.enlarge(declared_size(&self.source));
         Ok(Exit::Outdated)
-    }
-
-    /// Notes that the source has frames of this size. Returns whether the present FFmpeg may not decode them.
-    fn enlarge(&mut self, size: Size) -> bool {
-        let before = self.size;
-        self.size = before.or_larger(size);
-        self.size != before && !self.outputs.rungs.is_empty()
-    }
-
-    /// Whether FFmpeg has met frames that are larger than their sequence header says.
-    ///
-    /// # Errors
-    /// FFmpeg has reached its ceiling.
-    fn meets_larger_frames(&mut self, ffmpeg: &Ffmpeg) -> Result<bool, Failure> {
-        match ffmpeg.overrun() {
-            None => Ok(false),
-            Some(Overrun::Frame(size)) if self.enlarge(size) => Ok(true),
-            Some(Overrun::Frame(_) | Overrun::Allocation) => {
-                let why = format!(
-                    "FFmpeg needs more memory than video of up to {} pixels may take: \
-                     the frames may be larger than the sequence header says",
-                    self.size
-                );
-                Err(Failure::new(NO_MEMORY, &why))
-            }
-        }
     }
 
     fn has_changed(&self) -> bool {

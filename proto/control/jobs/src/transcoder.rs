@@ -15,6 +15,7 @@
 
 mod order;
 mod start;
+mod supervision;
 
 use std::collections::VecDeque;
 
@@ -27,6 +28,7 @@ use segment::timeline::{self, is_media};
 
 use self::order::Order;
 pub use self::start::{Start, inventory};
+pub use self::supervision::{BEHIND_MS, FrameLimit, Watchdog};
 use crate::ffmpeg::{Source, Video};
 use crate::ladder::{CONVERTED, Renditions, Rung};
 

@@ -21,4 +21,5 @@ mod rules;
 mod runner;
 mod secrets;
 mod srt_urls;
+mod supervision;
 mod workers;
