@@ -16,9 +16,6 @@ use super::job::{Attempt, Job};
 use super::srt::Link;
 use edge_access::Grant;
 
-/// A destination that closes the connection within this time has refused the stream. MediaMTX decides after 4 s.
-const EARLY: Duration = Duration::from_secs(6);
-
 /// How long a push waits for a rendition of a stream that is live.
 const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -6,16 +6,16 @@ use bytes::Bytes;
 use client::{MessageKind, Options, PublishMode, Publisher};
 use futures_util::FutureExt as _;
 use jobs::endpoint::{Endpoint, Host, Server};
-use jobs::limits::{PUSH_LINGER, STALL};
+use jobs::limits::STALL;
 use jobs::pull::Treatment;
-use jobs::push::KEY_WAIT_MS;
+use jobs::push::{EARLY, KEY_WAIT_MS, Linger, Tick};
 use jobs::wire::{Failure, State};
 use model::{Class, Frame, Kind};
 use node::task::Boxed;
 use node::telemetry::frames::{KeyValue, Passing};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
-use super::{EARLY, Frames};
+use super::Frames;
 use crate::converter::AudioConverter;
 use crate::job::Job;
 use crate::remote::{self, Accepted};
@@ -102,9 +102,8 @@ impl<'a> Destination<'a> {
     /// Pushes the stream until it has ended.
     pub(super) async fn send(mut self, mut reader: Reader) -> Result<(), Failure> {
         self.job.enter(State::Running);
-        // Nothing is known of a stream that has ended before this reader joined.
-        let mut ends = Some(Instant::now() + PUSH_LINGER);
-        let (mut ticks, mut is_flowing) = (interval(PING_EVERY), true);
+        let mut linger = Linger::new(Instant::now().into_std());
+        let mut ticks = interval(PING_EVERY);
         loop {
             self.note_request();
             let next = tokio::select! {
@@ -126,7 +125,7 @@ impl<'a> Destination<'a> {
             };
             let sent = match next {
                 Some(Ok(Next::Frame { frame, time })) => {
-                    (is_flowing, ends) = (true, None);
+                    linger.handle_frame();
                     if matches!(self.next, Move::Open(_, until) if self.frames.feed.may_begin_with(&frame) || Instant::now() >= until)
                     {
                         self = self.switch().await?;
@@ -142,19 +141,21 @@ impl<'a> Destination<'a> {
                     Ok(())
                 }
                 Some(Ok(Next::Unpublished)) => {
-                    ends = Some(Instant::now() + PUSH_LINGER);
+                    linger.handle_unpublished(Instant::now().into_std());
                     Ok(())
                 }
                 Some(Err(error)) => Err(self.failure(&error)),
-                None if ends.is_some_and(|ends| Instant::now() >= ends) => break,
-                None if std::mem::take(&mut is_flowing) => Ok(()),
-                None => {
-                    self = self.switch().await?;
-                    let newest = self.frames.feed.newest();
-                    self.publisher.connection().ping(newest.wire());
-                    self.frames.feed.begin();
-                    self.write().await
-                }
+                None => match linger.handle_tick(Instant::now().into_std()) {
+                    Tick::End => break,
+                    Tick::Nothing => Ok(()),
+                    Tick::Ping => {
+                        self = self.switch().await?;
+                        let newest = self.frames.feed.newest();
+                        self.publisher.connection().ping(newest.wire());
+                        self.frames.feed.begin();
+                        self.write().await
+                    }
+                },
             };
             if let Err(failure) = sent {
                 // A server may close the connection right after its request.

@@ -4,14 +4,14 @@
 
 use std::time::Instant;
 
-use jobs::limits::{PUSH_LINGER, STALL};
+use jobs::push::{Linger, Skipping, closed_by};
 use jobs::wire::{Failure, State};
 use model::{Class, Frame};
 use node::telemetry::frames::KeyValue;
 use problems::job::Unsent;
 use remux::ts;
 
-use super::{EARLY, Frames};
+use super::Frames;
 use crate::job::Job;
 use crate::remote;
 use crate::srt::Link;
@@ -23,11 +23,7 @@ struct Destination<'a> {
     writer: ts::Writer,
     /// The MPEG-TS of one frame.
     packets: Vec<u8>,
-    /// When the connection last took a frame, or began to drop frames.
-    taken_at: Instant,
-    /// The connection has dropped a frame, and has taken no key frame since.
-    is_skipping: bool,
-    has_video: bool,
+    skipping: Skipping,
 }
 
 /// Pushes the stream until it has ended. SRT has no back pressure: the connection drops the frames for which it has no room.
@@ -39,12 +35,9 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
         link,
         writer: ts::Writer::default(),
         packets: Vec::new(),
-        taken_at: began,
-        is_skipping: false,
-        has_video: false,
+        skipping: Skipping::new(began),
     };
-    // Nothing is known of a stream that has ended before this reader joined.
-    let mut ends = Some(began + PUSH_LINGER);
+    let mut linger = Linger::new(began);
     let mut frames = Frames::new(job);
     frames.feed = frames.feed.with_audio_first();
     let mut ignore = |_: srt::Received<'_>| {};
@@ -53,8 +46,7 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
             // The step is first, so that it transmits each frame before the next one is read.
             biased;
             now = to.link.step(&mut ignore) => {
-                let now = now?;
-                if ends.is_some_and(|ends| now >= ends) {
+                if linger.is_over(now?) {
                     return Ok(());
                 }
                 None
@@ -63,7 +55,7 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
         };
         match next {
             Some(Next::Frame { frame, time }) => {
-                ends = None;
+                linger.handle_frame();
                 frames.push(job, &frame, time);
                 let mut is_key = false;
                 while let Some(frame) = frames.feed.poll() {
@@ -75,18 +67,13 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
                 }
             }
             Some(Next::Skipped) => job.count_skip(),
-            Some(Next::Unpublished) => ends = Some(Instant::now() + PUSH_LINGER),
+            Some(Next::Unpublished) => linger.handle_unpublished(Instant::now()),
             None => {}
         }
         to.link.cover(to.packets.capacity())?;
         if let Some(ended) = to.link.ended() {
             ended?;
-            let (code, when) = match began.elapsed() < EARLY {
-                true => ("refused", " at once: check the stream ID and the codecs"),
-                false => ("broken", ""),
-            };
-            let why = format!("{endpoint} has closed the connection{when}");
-            return Err(Failure::new(code, &why));
+            return Err(closed_by(endpoint, began.elapsed()));
         }
     }
 }
@@ -107,20 +94,15 @@ impl Destination<'_> {
         }
         let now = Instant::now();
         let is_taken = self.link.send(&self.packets, frame.class, now);
-        self.has_video |= frame.class == Class::Key;
-        let resumes = frame.class == Class::Key || !self.has_video;
-        let is_skipping = !is_taken || self.is_skipping && !resumes;
-        if std::mem::replace(&mut self.is_skipping, is_skipping) != is_skipping {
+        if let Some(is_skipping) = self.skipping.handle_frame(frame.class, is_taken, now) {
             self.job.set_behind(is_skipping);
             if is_skipping {
                 self.job.count_skip();
-                self.taken_at = now;
             }
         }
         if is_taken {
             self.job.count(frame.payload.len());
-            self.taken_at = now;
-        } else if frame.class != Class::Delta && now >= self.taken_at + STALL {
+        } else if self.skipping.is_stalled(frame.class, now) {
             return Err(remote::deaf(self.link.endpoint));
         }
         Ok(is_taken)

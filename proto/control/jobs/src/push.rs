@@ -3,6 +3,8 @@
 //! YouTube shows no video without audio. So while video goes on alone, a [`Feed`] adds silence: in the format of the stream's
 //! audio, or as AAC if the stream has had none.
 
+mod destination;
+
 use std::collections::VecDeque;
 
 use amf::Value;
@@ -11,6 +13,8 @@ use media::{Configs, Limits};
 use model::{Class, FourCc, Frame, Kind, MediaTime, Slot};
 use segment::silence::Quiet;
 use segment::timeline::is_media;
+
+pub use self::destination::{EARLY, Linger, Skipping, Tick, closed_by};
 
 /// See the [module](self). Drain [`Self::poll`] after each call.
 #[derive(Debug, Default)]

@@ -15,6 +15,7 @@ mod exchanges;
 mod fallback;
 mod machines;
 mod pulls;
+mod push_connections;
 mod pushes;
 mod readiness;
 mod rules;
