@@ -19,7 +19,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use jobs::endpoint::Endpoint;
 use jobs::limits::STALL;
-use jobs::pull::{self, Delivery, End, Pauses};
+use jobs::pull::{self, Delivery, End, Obstacle, Pauses};
 use jobs::wire::Failure;
 use model::{Frame, Kind};
 use node::moderation;
@@ -43,16 +43,6 @@ const SLOW_ANSWER: Duration = Duration::from_secs(4);
 /// After this many invalid packets without a valid one of the leading track, the camera has begun another stream.
 const REFUSED_MAX: u32 = 32;
 
-/// Why a reader does not read a camera.
-enum Obstacle {
-    /// No other reader would succeed.
-    Failed(Failure),
-    /// Another reader may succeed.
-    Unsupported(Failure),
-    /// Only the audio needs FFmpeg.
-    Audio(Failure),
-}
-
 struct Reader<'a> {
     camera: Camera<'a>,
     session: Session<Playing>,
@@ -65,22 +55,6 @@ struct Reader<'a> {
     refused: u32,
     pauses: Pauses,
     delivery: Delivery,
-}
-
-impl Obstacle {
-    fn end(&self) -> End {
-        match self {
-            Self::Failed(it) if it.code == "unreachable" => End::Unreached,
-            Self::Failed(_) => End::Refused,
-            Self::Unsupported(_) => End::Broken,
-            Self::Audio(_) => End::Incomplete,
-        }
-    }
-
-    fn failure(self) -> Failure {
-        let (Self::Failed(it) | Self::Unsupported(it) | Self::Audio(it)) = self;
-        it
-    }
 }
 
 /// Reads a camera with the library. With an `excuse`, which says why FFmpeg is no help, it goes on without audio that it cannot read.

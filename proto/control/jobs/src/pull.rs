@@ -16,6 +16,7 @@
 //! publish of its own.
 
 mod audio;
+mod camera;
 mod connection;
 mod matroska;
 pub(crate) mod opus;
@@ -29,6 +30,7 @@ use std::time::{Duration, Instant};
 use model::{Backoff, Frame, Kind};
 
 pub use self::audio::{Audio, AudioAction, Treatment};
+pub use self::camera::{CameraSession, Obstacle, check_redirect};
 use self::connection::{Connection, PATIENCE_MAX};
 pub use self::opus::OpusReader;
 pub use self::pauses::Pauses;

@@ -2,7 +2,7 @@
 
 use jobs::endpoint::{Endpoint, Scheme};
 use jobs::limits::STALL;
-use jobs::pull::refuses_any_reader;
+use jobs::pull::Obstacle;
 use jobs::wire::Failure;
 use model::url::{Url, decode};
 use retina::client::{
@@ -12,7 +12,6 @@ use retina::client::{
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 
-use super::Obstacle;
 use crate::job::Job;
 
 pub(super) const REDIRECTS_MAX: usize = 5;
@@ -71,13 +70,8 @@ pub(super) fn redirect(
     at: &Endpoint,
     location: &str,
 ) -> Result<Endpoint, Obstacle> {
-    let why = match at.redirected(&job.stream, location) {
-        Some(next) if job.may_reach(&next.host) => return Ok(next),
-        Some(next) => format!("{}, which is not in jobs.hosts", next.host),
-        None => "a URL that is not RTSP, or that has lost its encryption".to_owned(),
-    };
-    let why = format!("{endpoint} redirects to {why}");
-    Err(Obstacle::Failed(Failure::new("refused", &why)))
+    let next = at.redirected(&job.stream, location);
+    jobs::pull::check_redirect(endpoint, next, |host| job.may_reach(host))
 }
 
 pub(super) fn endless_redirects(endpoint: &Endpoint) -> Obstacle {
@@ -131,32 +125,9 @@ pub(super) fn explain(error: &retina::Error, endpoint: &Endpoint) -> String {
 
 /// What an error before the first packet means.
 pub(super) fn obstacle(error: &retina::Error, endpoint: &Endpoint) -> Obstacle {
-    let (why, text) = (explain(error, endpoint), error.to_string());
-    match error.status_code() {
-        Some(200..300) => Obstacle::Unsupported(Failure::new("ffmpeg", &why)),
-        // The library has not understood the challenge, so it has not tried the password.
-        Some(401) if text.contains("WWW-Authenticate") => {
-            Obstacle::Unsupported(Failure::new("refused", &why))
-        }
-        Some(status) => refusal(&why, status),
-        None if text.starts_with("Unable to connect") => {
-            Obstacle::Failed(Failure::new("unreachable", &why))
-        }
-        None => Obstacle::Unsupported(Failure::new("broken", &why)),
-    }
-}
-
-/// What a response with this status means.
-pub(super) fn refusal(why: &str, status: u16) -> Obstacle {
-    let advice = match status {
-        401 | 403 => "; check the user and the password",
-        404 => "; check the path",
-        461 => "; the camera must allow RTP over TCP",
-        _ => "",
-    };
-    let failure = Failure::new("refused", &format!("{why}{advice}"));
-    match refuses_any_reader(status) {
-        true => Obstacle::Failed(failure),
-        false => Obstacle::Unsupported(failure),
-    }
+    Obstacle::of_error(
+        &explain(error, endpoint),
+        error.status_code(),
+        &error.to_string(),
+    )
 }

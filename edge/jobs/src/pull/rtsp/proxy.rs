@@ -7,7 +7,7 @@ use client::Transport;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use jobs::endpoint::{Endpoint, Scheme};
 use jobs::limits::STALL;
-use jobs::pull::{Proxy, Stop, Treatment, is_busy};
+use jobs::pull::{Obstacle, Proxy, Stop, Treatment};
 use jobs::wire::Failure;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -16,7 +16,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
 use super::describe::{self, REDIRECTS_MAX};
-use super::{Frames, Obstacle, external};
+use super::{Frames, external};
 use crate::job::Job;
 
 const READ_SIZE: usize = 32 * 1024;
@@ -64,7 +64,7 @@ pub(super) async fn open<'a>(
         let prepared = tokio::select! {
             prepared = timeout(STALL, pipe.prepare(listener)) => prepared,
             Some(Err(failure)) = frames.next() => return Err(match pipe.proxy.refusal() {
-                Some(status) => refusal(&at, status),
+                Some(status) => Obstacle::of_ffmpeg(&at, status),
                 None => Obstacle::Unsupported(failure),
             }),
         };
@@ -85,15 +85,6 @@ pub(super) async fn open<'a>(
         }
     }
     Err(describe::endless_redirects(endpoint))
-}
-
-fn refusal(at: &Endpoint, status: u16) -> Obstacle {
-    let refusal = describe::refusal(&format!("{at} answers with {status}"), status);
-    // A busy camera does not show that FFmpeg can read it.
-    match is_busy(status) {
-        true => Obstacle::Unsupported(refusal.failure()),
-        false => refusal,
-    }
 }
 
 /// Awaits a step of connecting, whose failure has this code.

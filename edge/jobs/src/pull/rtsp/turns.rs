@@ -4,15 +4,14 @@ use std::time::{Duration, Instant};
 
 use futures_util::stream::{self, StreamExt as _};
 use jobs::endpoint::{Endpoint, Scheme};
-use jobs::memory::NO_MEMORY;
-use jobs::pull::{End, Reader, Readers, Treatment};
+use jobs::pull::{CameraSession, End, Obstacle, Reader, Readers, Treatment};
 use jobs::wire::Failure;
 use model::{Frame, Kind};
 use parking_lot::MutexGuard;
 use segment::timeline::is_media;
 use tokio::time::timeout;
 
-use super::{Frames, Obstacle, WITHOUT_AUDIO, natively, proxy};
+use super::{Frames, WITHOUT_AUDIO, natively, proxy};
 use crate::job::Job;
 
 /// How long FFmpeg may take for its first output before the source is read in another way. FFmpeg writes nothing while it
@@ -32,11 +31,7 @@ pub(super) struct Camera<'a> {
 /// One session, whose end is reported when this is dropped.
 struct Turn<'a> {
     camera: Camera<'a>,
-    reader: Reader,
-    began: Instant,
-    /// When the first and the last media came.
-    media: Option<(Instant, Instant)>,
-    end: Option<End>,
+    session: CameraSession,
 }
 
 /// Whether FFmpeg has written the awaited frame within [`FFMPEG_BEGINS`].
@@ -115,7 +110,7 @@ impl<'a> Camera<'a> {
             Ok(Start::Silent(_)) => "FFmpeg has delivered no audio".to_owned(),
             Err(obstacle) => obstacle.failure().message,
         };
-        turn.end = Some(End::Broken);
+        turn.session.end = Some(End::Broken);
         drop(turn);
         let frames = natively(self, Some(&excuse)).await;
         Ok(Turn::new(self, Reader::Own).watch(frames.map_err(Obstacle::failure)?))
@@ -132,7 +127,7 @@ impl<'a> Camera<'a> {
             Ok(Start::Begun(frames) | Start::Silent(frames)) => Ok(frames),
             Err(obstacle) => Err(obstacle),
         };
-        turn.end = frames.as_ref().err().map(Obstacle::end);
+        turn.session.end = frames.as_ref().err().map(Obstacle::end);
         Ok(turn.watch(frames.map_err(Obstacle::failure)?))
     }
 
@@ -168,13 +163,8 @@ impl<'a> Camera<'a> {
 
 impl<'a> Turn<'a> {
     fn new(camera: Camera<'a>, reader: Reader) -> Self {
-        Self {
-            camera,
-            reader,
-            began: Instant::now(),
-            media: None,
-            end: None,
-        }
+        let session = CameraSession::new(reader, Instant::now());
+        Self { camera, session }
     }
 
     fn watch(mut self, frames: Frames<'a>) -> Frames<'a> {
@@ -187,15 +177,8 @@ impl<'a> Turn<'a> {
 
     fn note(&mut self, item: &Result<Frame, Failure>) {
         match item {
-            Ok(frame) if is_media(frame) => {
-                let now = Instant::now();
-                self.media.get_or_insert((now, now)).1 = now;
-            }
-            Err(it) if it.code != WITHOUT_AUDIO => {
-                // A worker that cannot afford the own reader cannot afford FFmpeg either.
-                let is_poor = it.code == NO_MEMORY && self.reader == Reader::Own;
-                self.end = Some(if is_poor { End::Refused } else { End::Broken });
-            }
+            Ok(frame) if is_media(frame) => self.session.handle_media(Instant::now()),
+            Err(failure) if failure.code != WITHOUT_AUDIO => self.session.handle_failure(failure),
             Ok(_) | Err(_) => {}
         }
     }
@@ -203,12 +186,7 @@ impl<'a> Turn<'a> {
 
 impl Drop for Turn<'_> {
     fn drop(&mut self) {
-        let silence = self.media.map_or(self.began, |(_, last)| last).elapsed();
-        let lasted = self.media.map(|(first, last)| last - first);
-        (self.camera).end(
-            self.reader,
-            self.end.unwrap_or(End::Closed(silence)),
-            lasted,
-        );
+        let (end, lasted) = self.session.outcome(Instant::now());
+        self.camera.end(self.session.reader, end, lasted);
     }
 }
