@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use jobs::endpoint::Endpoint;
 use jobs::limits::STALL;
-use jobs::srt::{Guesses, Options};
+use jobs::srt::{Guesses, Newcomer, Options, Succession};
 use jobs::wire::Failure;
 use model::Class;
 use srt::{
@@ -33,9 +33,6 @@ const STATS_EVERY: Duration = Duration::from_secs(1);
 /// A listener logs a refused caller as a warning at most this often.
 const WARN_EVERY: Duration = Duration::from_secs(10);
 
-/// A caller sends a keep-alive each second. One that is silent for this long loses its place to the next.
-const SILENT: Duration = Duration::from_millis(1_500);
-
 /// An open connection. Dropping it sends a shutdown.
 pub(super) struct Link<'a> {
     pub(super) job: &'a Job,
@@ -46,8 +43,7 @@ pub(super) struct Link<'a> {
     /// Answers further callers, if this end has listened.
     listener: Option<Listener>,
     guesses: Guesses,
-    /// The socket ID of the last further caller, and the time of its first request.
-    called: Option<(u32, Instant)>,
+    succession: Succession,
     timer: Timer,
     stats_at: Instant,
     permit: BufferPermit,
@@ -88,7 +84,7 @@ impl<'a> Link<'a> {
             driver: opened.driver,
             listener: opened.listener,
             guesses: Guesses::default(),
-            called: None,
+            succession: Succession::default(),
             timer: Timer::new(now),
             stats_at: now,
             permit: job.buffer_permit(),
@@ -144,7 +140,7 @@ impl<'a> Link<'a> {
         }
     }
 
-    /// A caller takes the place of one that has fallen silent, as a restarted encoder does. Returns the refusal, if any.
+    /// Handles a further caller. Returns the refusal, if any.
     fn handle_call(
         &mut self,
         call: Call,
@@ -153,13 +149,13 @@ impl<'a> Link<'a> {
         deliver: &mut dyn FnMut(Received<'_>),
     ) -> Option<Vec<u8>> {
         let last_heard = self.driver.connection().last_heard();
-        if now.saturating_duration_since(last_heard) < SILENT {
-            // Only a packet after the first request shows that the present caller is alive.
-            let called = self.called.filter(|(id, _)| *id == call.socket_id());
-            let (_, since) = *self
-                .called
-                .insert(called.unwrap_or((call.socket_id(), now)));
-            return (last_heard > since).then(|| call.refuse(Reason::CONFLICT));
+        match self
+            .succession
+            .handle_call(call.socket_id(), last_heard, now)
+        {
+            Newcomer::Waits => return None,
+            Newcomer::Refused => return Some(call.refuse(Reason::CONFLICT)),
+            Newcomer::TakesOver => {}
         }
         if !self.guesses.allows(from.far.ip(), now) {
             return None;

@@ -23,6 +23,7 @@ pub(crate) mod opus;
 mod pauses;
 mod proxy;
 mod readers;
+mod srt_deadlines;
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -36,6 +37,7 @@ pub use self::opus::OpusReader;
 pub use self::pauses::Pauses;
 pub use self::proxy::{Proxy, Stop};
 pub use self::readers::{Delivery, End, Reader, Readers, is_busy, refuses_any_reader};
+pub use self::srt_deadlines::SrtDeadlines;
 use crate::endpoint::Endpoint;
 use crate::limits::STALL;
 use crate::memory::NO_MEMORY;

@@ -2,11 +2,15 @@
 //!
 //! Unknown options are refused: a listener with a misspelt passphrase would accept every encoder.
 
+mod succession;
+
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use model::{Secret, url};
 use srt::{Dial, KeyLength, Passphrase, Settings, StreamId};
+
+pub use self::succession::{Newcomer, Succession};
 
 /// The most bytes that a connection holds: 3 s of latency at 40 Mbit/s.
 const HELD_MAX: usize = 16 << 20;

@@ -22,6 +22,7 @@ mod readiness;
 mod rules;
 mod runner;
 mod secrets;
+mod srt_sources;
 mod srt_urls;
 mod supervision;
 mod workers;
