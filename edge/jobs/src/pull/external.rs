@@ -3,9 +3,9 @@
 use futures_util::stream;
 use jobs::endpoint::Endpoint;
 use jobs::memory::Price;
-use jobs::pull::Treatment;
+use jobs::pull::{Messages, Treatment};
 use jobs::wire::Failure;
-use model::{Frame, Kind, Unwrapper};
+use model::Frame;
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::ChildStdin;
 
@@ -17,7 +17,7 @@ struct Reader<'a> {
     endpoint: &'a Endpoint,
     ffmpeg: Ffmpeg,
     tags: Tags,
-    times: Unwrapper,
+    messages: Messages,
 }
 
 /// Treats the audio as the rule says.
@@ -64,7 +64,7 @@ pub(super) fn start<'a>(
         endpoint,
         ffmpeg,
         tags: outputs.remove(0),
-        times: Unwrapper::default(),
+        messages: Messages::default(),
     });
     let frames = stream::try_unfold(
         reader,
@@ -94,12 +94,7 @@ impl Reader<'_> {
                 );
             };
             let Some(kind) = tag.kind() else { continue };
-            let mut times = self.times;
-            let time = times.unwrap(tag.time);
-            if kind != Kind::Data {
-                self.times = times;
-            }
-            if let Ok(Some(frame)) = flv::frame(kind, time, tag.payload) {
+            if let Some(frame) = self.messages.handle_tag(kind, tag.time, tag.payload) {
                 return Ok(frame);
             }
         }

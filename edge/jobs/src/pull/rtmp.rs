@@ -3,8 +3,9 @@
 use client::{Item, Options, PlayRequest, PlayStart, Player};
 use futures_util::stream;
 use jobs::endpoint::Endpoint;
+use jobs::pull::Messages;
 use jobs::wire::Failure;
-use model::{Frame, Kind, Unwrapper};
+use model::Frame;
 
 use super::Frames;
 use crate::job::Job;
@@ -13,9 +14,7 @@ use crate::remote;
 struct Reader<'a> {
     endpoint: &'a Endpoint,
     player: Player,
-    times: Unwrapper,
-    /// Whether the server has sent video or audio.
-    has_begun: bool,
+    messages: Messages,
 }
 
 pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Frames<'a>, Failure> {
@@ -29,8 +28,7 @@ pub(super) async fn open<'a>(job: &'a Job, endpoint: &'a Endpoint) -> Result<Fra
     let reader = Box::new(Reader {
         endpoint,
         player: player.map_err(|error| remote::failure(&error, endpoint, true))?,
-        times: Unwrapper::default(),
-        has_begun: false,
+        messages: Messages::default(),
     });
     Ok(Box::pin(stream::try_unfold(reader, |mut it| async move {
         Ok(it.next().await?.map(|frame| (frame, it)))
@@ -53,30 +51,19 @@ impl Reader<'_> {
                     return Err(Failure::new("refused", &why));
                 }
                 Ok(Item::Status(_) | Item::Ended(_)) => return Ok(None),
-                Err(error) => return Err(remote::failure(&error, endpoint, !self.has_begun)),
+                Err(error) => {
+                    return Err(remote::failure(
+                        &error,
+                        endpoint,
+                        !self.messages.has_media(),
+                    ));
+                }
             };
-            let (Some(kind), payload) = (message.kind.frame(), message.payload) else {
-                continue;
-            };
-            // These messages are meant for this connection, not for viewers.
-            let is_own = |name: &[u8]| {
-                kind == Kind::Data && payload.get(3..).is_some_and(|it| it.starts_with(name))
-            };
-            if payload.is_empty()
-                || is_own(b"|RtmpSampleAccess")
-                || is_own(b"onStatus")
-                || is_own(b"onPlayStatus")
+            if let Some(kind) = message.kind.frame()
+                && let Some(frame) = self
+                    .messages
+                    .handle_rtmp(kind, message.time, message.payload)
             {
-                continue;
-            }
-            // Data may have the time 0 whenever it is sent.
-            let mut times = self.times;
-            let time = times.unwrap(message.time);
-            if kind != Kind::Data {
-                self.times = times;
-            }
-            if let Ok(Some(frame)) = flv::frame(kind, time, payload) {
-                self.has_begun |= kind != Kind::Data;
                 return Ok(Some(frame));
             }
         }

@@ -15,6 +15,7 @@ mod error_log;
 mod exchanges;
 mod fallback;
 mod machines;
+mod pulled_messages;
 mod pulls;
 mod push_connections;
 mod pushes;
