@@ -19,6 +19,7 @@ mod lane;
 pub mod limits;
 mod pacer;
 mod playlist;
+mod range;
 mod session;
 #[cfg(test)]
 mod tests;
@@ -36,6 +37,7 @@ use self::lane::{Lane, Role};
 use self::limits::{AUDIO_WAIT, CATCH_UP_PERCENT};
 use self::pacer::Pacer;
 use self::playlist::Playlist;
+pub use self::range::{Window, range_header};
 pub use self::session::{Hop, Session};
 use self::variant::Choice;
 pub use self::variant::is_name as is_variant_name;

@@ -4,11 +4,11 @@ use std::error::Error;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use jobs::endpoint::Endpoint;
 use jobs::hls::file::{Content, HEAD_BYTES};
 use jobs::hls::limits::{REDIRECTS_MAX, TIMEOUTS_PER_REQUEST};
-use jobs::hls::{Fault, Request, Response, Session, Url};
+use jobs::hls::{Fault, Request, Response, Session, Url, Window, range_header};
 use jobs::memory::NO_MEMORY;
 use node::http::ClientSettings;
 use parking_lot::{Mutex, MutexGuard};
@@ -40,10 +40,7 @@ pub(super) struct Body {
     pub(super) url: Url,
     /// Bytes that have been looked at, and are read again.
     pub(super) head: Vec<u8>,
-    /// Bytes before the range, if the server has ignored the range.
-    skip: u64,
-    /// Bytes up to the end of the range.
-    left: u64,
+    window: Window,
     is_compressed: bool,
     /// How long the server may send nothing.
     timeout: Duration,
@@ -114,10 +111,8 @@ impl<'a> Http<'a> {
             if !hop.cookies.is_empty() {
                 request = request.header(COOKIE, hop.cookies);
             }
-            if let Some(Range { start, end }) = range {
-                let last = Some(end).filter(|end| *end != u64::MAX);
-                let last = last.map_or_else(String::new, |end| end.saturating_sub(1).to_string());
-                request = request.header(RANGE, format!("bytes={start}-{last}"));
+            if let Some(range) = &range {
+                request = request.header(RANGE, range_header(range));
             }
             let response = timeout(patience, request.send()).await;
             let response = response.map_err(|_| silent(patience))?.map_err(fault)?;
@@ -143,21 +138,16 @@ impl<'a> Http<'a> {
             if !status.is_success() {
                 return Err(Fault::of_status(status.as_u16()));
             }
-            let Range { start, end } = range.unwrap_or(0..u64::MAX);
-            let first = headers.get(CONTENT_RANGE).and_then(|it| {
-                let range = it.to_str().ok()?.strip_prefix("bytes")?;
-                range.split('-').next()?.trim().parse::<u64>().ok()
-            });
-            let first = first.filter(|_| status == StatusCode::PARTIAL_CONTENT);
-            let skip = start.checked_sub(first.unwrap_or(0));
+            let sent = headers
+                .get(CONTENT_RANGE)
+                .and_then(|value| value.to_str().ok());
+            let window = Window::new(range, status.as_u16(), sent)?;
             return Ok(Body {
                 is_compressed: headers.get(CONTENT_ENCODING).is_some_and(|it| it == "gzip"),
                 response,
                 url,
                 head: Vec::new(),
-                skip: skip
-                    .ok_or_else(|| Fault::new("broken", "the server sends another byte range"))?,
-                left: end - start,
+                window,
                 timeout: patience,
                 permit: self.job.buffer_permit(),
             });
@@ -200,7 +190,7 @@ impl Body {
     pub(super) fn end_at(&mut self, end: u64) {
         self.head
             .truncate(usize::try_from(end).unwrap_or(usize::MAX));
-        self.left = end - self.head.len() as u64;
+        self.window.end_after(end - self.head.len() as u64);
     }
 
     /// The next bytes; `None` at the end.
@@ -220,11 +210,8 @@ impl Body {
             )
         };
         let promised = self
-            .response
-            .content_length()
-            .unwrap_or(0)
-            .saturating_sub(self.skip);
-        let promised = usize::try_from(promised.min(self.left)).unwrap_or(usize::MAX);
+            .window
+            .within(self.response.content_length().unwrap_or(0));
         let (mut body, promised) = (Vec::new(), promised.saturating_add(self.head.len()));
         while let Some(chunk) = self.chunk().await? {
             let len = body.len() + chunk.len();
@@ -258,16 +245,12 @@ impl Body {
     }
 
     async fn receive(&mut self) -> Result<Option<Bytes>, Fault> {
-        while self.left > 0 {
+        while !self.window.is_complete() {
             let chunk = timeout(self.timeout, self.response.chunk()).await;
             let Some(mut chunk) = chunk.map_err(|_| silent(self.timeout))?.map_err(fault)? else {
                 break;
             };
-            let skipped = usize::try_from(self.skip).map_or(chunk.len(), |it| it.min(chunk.len()));
-            chunk.advance(skipped);
-            chunk.truncate(usize::try_from(self.left).unwrap_or(usize::MAX));
-            self.skip -= skipped as u64;
-            self.left -= chunk.len() as u64;
+            self.window.trim(&mut chunk);
             if !chunk.is_empty() {
                 return Ok(Some(chunk));
             }

@@ -6,6 +6,7 @@
 
 mod audio;
 mod bounds;
+mod byte_ranges;
 mod camera_failures;
 mod cameras;
 mod continuity;
