@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use amf::Value;
 use model::StreamKey;
 use node::budget::Short;
-use recording::{Segment, Wanted};
+use recording::{Segment, Timeline, Wanted};
 use rtmp::StreamId;
-use session::{Notice, PlayStart, PlayWindow, Refusal, Reply, RequestId};
+use session::lookup::{Fallback, LIVE_TIMEOUT, Lookup, Resolution};
+use session::{Notice, PlayStart, PlayWindow, Reply, RequestId};
 use tracing::debug;
 
 use super::Client;
@@ -22,13 +23,6 @@ use edge_config::prices;
 use edge_egress::viewers::{Recorded, Step};
 use edge_observe::trace::Fault;
 use edge_transport::Transport;
-
-/// A player that takes what there is gets the recording if there is no live media by then. Live streams that are
-/// published are much faster.
-const LIVE_PATIENCE: Duration = Duration::from_millis(150);
-
-/// How often it is looked for again if the stream seems to be published, and sends nothing.
-const LIVE_AGAIN: Duration = Duration::from_millis(500);
 
 /// How often a recording is looked at that is played to its end while it grows.
 const GROW_EVERY: Duration = Duration::from_secs(1);
@@ -172,9 +166,7 @@ impl Client {
 }
 
 impl State {
-    /// The client wants a recording from a certain time on, or another one behind the one that it plays. Players that do
-    /// not know that a stream is live ask for its beginning (librtmp without `live=1`), and get the live stream if nothing
-    /// is recorded.
+    /// The client wants a recording from a certain time on, or another one after the one that it plays.
     pub(super) fn play_recorded(
         &mut self,
         own: &Rc<Client>,
@@ -193,30 +185,23 @@ impl State {
             if let Err(short) = state.charge_recording(&grant, &found) {
                 return state.refuse_play(own, request, &grant, short.into(), now);
             }
-            let is_nothing = found.newest.entries().is_empty();
-            let may_be_live = found.unplayable.is_none() || found.is_live;
-            let wanted = wanted(window);
-            match state.streams.get_mut(&id) {
-                Some(Role::Recorded(play)) if !is_nothing => play.append(grant, found, wanted),
-                None if !is_nothing => {
+            let (lookup, wanted) = (lookup_of(&found, &found.newest), wanted(window));
+            let resolution = lookup.resolve(state.activity(id), wanted.start_ms);
+            match (resolution, state.streams.get_mut(&id)) {
+                (Resolution::Recording, Some(Role::Recorded(play))) => {
+                    play.append(grant, found, wanted);
+                }
+                (Resolution::Recording, _) => {
                     let play = Recorded::new(id, grant, found, wanted, state.tracks);
                     state.streams.insert(id, Role::Recorded(Box::new(play)));
                 }
-                None if wanted.start_ms == 0 && may_be_live => {
+                (Resolution::Live, _) => {
                     trace.set_recorded(false);
                     return state.play_live(own, (request, id), grant, window, now);
                 }
-                Some(_) | None => {
+                (Resolution::Refused, _) => {
                     trace.close(found.why_nothing(own.is_cut_off()));
-                    let refusal = match found.unplayable {
-                        Some(why) => Refusal::Failed {
-                            description: why.to_string(),
-                        },
-                        None if own.is_cut_off() || found.is_unavailable => Refusal::Failed {
-                            description: CUT_OFF.to_owned(),
-                        },
-                        None => Refusal::StreamNotFound,
-                    };
+                    let refusal = lookup.refusal(own.is_cut_off(), CUT_OFF);
                     debug!(client = own.number, stream = %grant.stream(), "nothing is recorded");
                     return state.reply(request, Reply::Refuse(refusal), now);
                 }
@@ -246,9 +231,9 @@ impl State {
         let client = Rc::downgrade(own);
         let recordings = own.context.settings.recordings.clone();
         node::task::spawn_local(async move {
-            let mut patience = LIVE_PATIENCE;
+            let mut pause = LIVE_TIMEOUT;
             loop {
-                tokio::time::sleep(patience).await;
+                tokio::time::sleep(pause).await;
                 let searched = |client: &Rc<Client>| {
                     client.update(|state, now| {
                         state.session.handle_notice(id, Notice::Searched, now);
@@ -271,30 +256,25 @@ impl State {
                 if !waits(client.clone()) {
                     return;
                 }
-                if found.is_unavailable || found.is_live || found.timeline.entries().is_empty() {
+                let fallback = lookup_of(&found, &found.timeline).fall_back();
+                if fallback != Fallback::Recording {
                     searched(&client);
                 }
-                if found.is_unavailable {
-                    // The recording may return, or a publisher may come.
-                    patience = GROW_EVERY;
-                    continue;
-                }
-                if found.timeline.entries().is_empty() {
-                    if let Some(why) = found.unplayable.filter(|_| !found.is_live) {
+                match fallback {
+                    Fallback::Again(after) => pause = after,
+                    Fallback::Wait => return,
+                    Fallback::Fail(why) => {
                         grant
                             .trace()
                             .close(Fault::new("unplayable", why.to_string()));
-                        client.update(|state, now| state.give_up(&client, id, &why, now));
+                        return client.update(|state, now| state.give_up(&client, id, &why, now));
                     }
-                    return;
+                    Fallback::Recording => {
+                        return client.update(|state, now| {
+                            state.turn_to_recording(&client, id, (grant, found, window), now);
+                        });
+                    }
                 }
-                if !found.is_live {
-                    return client.update(|state, now| {
-                        state.turn_to_recording(&client, id, (grant, found, window), now);
-                    });
-                }
-                // The publisher may have left a moment ago.
-                patience = LIVE_AGAIN;
             }
         });
     }
@@ -400,6 +380,16 @@ impl State {
             }
         }
         false
+    }
+}
+
+/// Describes what was found, by one of its two timelines.
+fn lookup_of(found: &Found, timeline: &Timeline) -> Lookup {
+    Lookup {
+        has_segments: !timeline.entries().is_empty(),
+        is_live: found.is_live,
+        is_unavailable: found.is_unavailable,
+        unplayable: found.unplayable.clone(),
     }
 }
 

@@ -7,6 +7,7 @@ use amf::Value;
 use flv::Tracks;
 use model::RecordMode;
 use rtmp::StreamId;
+use session::lookup::Activity;
 use session::{
     Connect, Event, PlayStart, PlayWindow, Playback, PublishMode, Refusal, Reply, RequestId,
 };
@@ -211,34 +212,37 @@ impl State {
         if window.is_transition {
             return self.play_next(own, (request, id), grant, window, now);
         }
-        let is_queued = matches!(self.streams.get(&id), Some(Role::Recorded(_)));
-        match window.start {
-            // A playlist continues with recordings.
-            PlayStart::Live | PlayStart::LiveOrRecorded if !is_queued => {
-                let (path, live_only) = (grant.stream().path(), &own.context.settings.live_only);
-                let may_be_recorded = window.start == PlayStart::LiveOrRecorded
-                    && !live_only.iter().any(|it| it.has(&path))
-                    && !grant.stream().is_rendition()
-                    && !own
-                        .context
-                        .settings
-                        .ingest
-                        .streams
-                        .jobs()
-                        .catalog()
-                        .is_on_demand(&path);
-                if may_be_recorded {
-                    self.session
-                        .handle_notice(id, session::Notice::Searching, now);
-                }
-                self.play_live(own, (request, id), grant.clone(), window, now);
-                if may_be_recorded {
-                    self.fall_back(own, id, grant, window, now);
-                }
-            }
-            PlayStart::Live | PlayStart::LiveOrRecorded | PlayStart::Recorded(_) => {
-                self.play_recorded(own, (request, id), grant, window);
-            }
+        if !window.start.begins_live(self.activity(id)) {
+            return self.play_recorded(own, (request, id), grant, window);
+        }
+        let (path, live_only) = (grant.stream().path(), &own.context.settings.live_only);
+        let may_be_recorded = window.start == PlayStart::LiveOrRecorded
+            && !live_only.iter().any(|it| it.has(&path))
+            && !grant.stream().is_rendition()
+            && !own
+                .context
+                .settings
+                .ingest
+                .streams
+                .jobs()
+                .catalog()
+                .is_on_demand(&path);
+        if may_be_recorded {
+            self.session
+                .handle_notice(id, session::Notice::Searching, now);
+        }
+        self.play_live(own, (request, id), grant.clone(), window, now);
+        if may_be_recorded {
+            self.fall_back(own, id, grant, window, now);
+        }
+    }
+
+    /// What a message stream does now.
+    pub(super) fn activity(&self, id: StreamId) -> Activity {
+        match self.streams.get(&id) {
+            None => Activity::Idle,
+            Some(Role::Recorded(_)) => Activity::Recording,
+            Some(Role::Playing(_) | Role::Publishing(_)) => Activity::Live,
         }
     }
 

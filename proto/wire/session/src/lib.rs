@@ -125,6 +125,7 @@ pub mod event;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod limits;
+pub mod lookup;
 pub mod name;
 pub mod numbered;
 pub mod object;

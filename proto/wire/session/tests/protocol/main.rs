@@ -9,6 +9,7 @@
 mod asking;
 mod bandwidth;
 mod corpus;
+mod lookups;
 mod object_collapse;
 mod object_wire;
 mod remote_object;
