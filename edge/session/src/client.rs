@@ -31,6 +31,7 @@ use ::access::Peer;
 use ledger::replica::SubscriberId;
 use relay::earliest;
 use session::Notice;
+use session::timeouts::{CLOSE_TIMEOUT, Expiry, HANDSHAKE_TIMEOUT};
 use tracing::debug;
 
 pub use self::figures::ClientsReport;
@@ -68,17 +69,11 @@ pub struct Visitor {
     pub(crate) admitted: Admitted,
 }
 
-/// Longest TLS and RTMP handshake.
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// How often a client without deadlines is looked after.
 const IDLE: Duration = Duration::from_secs(3600);
 
 /// Reads after which other clients of the shard get a turn.
 const READS_IN_A_ROW: u32 = 4;
-
-/// How long a client may take to receive what is queued when its session is over.
-const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Serves a client until it has disconnected, and cleans up.
 pub async fn run(client: &Rc<Client>) {
@@ -286,20 +281,13 @@ impl Client {
         {
             state.handle_traffic(self, now);
         }
-        if !state.transport.is_open() && now >= state.opened + HANDSHAKE_TIMEOUT {
-            state.end(Ending::Broken("no handshake in time".into()));
-        }
-        if state
-            .stalled
-            .is_some_and(|since| now >= since + WRITE_STALL)
-        {
-            state.close_traces(&Fault::STALLED);
-            state.transport.discard_unsent();
-            state.end(Ending::Broken("the client receives nothing".into()));
-        }
-        if state.ended.is_some_and(|at| now >= at + CLOSE_TIMEOUT) {
-            let why = "the client does not receive the end of its session";
-            state.end(Ending::Broken(why.into()));
+        let is_open = state.transport.is_open();
+        for expiry in state.timeouts.expired(is_open, WRITE_STALL, now) {
+            if expiry == Expiry::Stall {
+                state.close_traces(&Fault::STALLED);
+                state.transport.discard_unsent();
+            }
+            state.end(Ending::Broken(expiry.to_string()));
         }
         if state.grants.watched.review_at().is_some_and(|at| at <= now) {
             self.review(&mut state, now);
@@ -334,9 +322,9 @@ impl Client {
         });
         let write_wait = self.context.settings.objects.write_wait;
         let own = earliest([
-            (!state.transport.is_open()).then(|| state.opened + HANDSHAKE_TIMEOUT),
-            state.stalled.map(|since| since + WRITE_STALL),
-            state.ended.map(|at| at + CLOSE_TIMEOUT),
+            state
+                .timeouts
+                .deadline(state.transport.is_open(), WRITE_STALL),
             state.objects.deadline(write_wait),
             state.spans.deadline(),
             state.waiting.deadline(),
@@ -459,7 +447,7 @@ impl Client {
             }
             match state.transport.write(cx.as_deref_mut()) {
                 Ok(None) => {
-                    state.stalled = None;
+                    state.timeouts.handle_progress();
                     if state.charged > 0 {
                         state.charge(self);
                     }
@@ -477,11 +465,11 @@ impl Client {
                     if !state.watch.is_empty() {
                         state.watch.written(written);
                     }
-                    state.stalled = None;
+                    state.timeouts.handle_progress();
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     self.is_blocked.set(true);
-                    state.stalled.get_or_insert_with(Instant::now);
+                    state.timeouts.handle_full(Instant::now);
                     state.charge(self);
                     return;
                 }

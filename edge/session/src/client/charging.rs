@@ -44,7 +44,7 @@ impl State {
 
     fn is_blocked(&self) -> bool {
         match &self.transport {
-            Transport::Bytes(_) => self.stalled.is_some(),
+            Transport::Bytes(_) => self.timeouts.stalled_since().is_some(),
             Transport::Flows(flows) => flows.queued() >= OUTBOX_HIGH_WATER,
         }
     }

@@ -7,6 +7,7 @@ use std::time::Instant;
 
 use node::telemetry::frames::wall_micros;
 use rtmp::StreamId;
+use session::timeouts::Timeouts;
 use session::{CloseReason, Event, Notice, Output, Refusal, Reply, RequestId, ServerSession};
 use tokio::time::{Sleep, sleep};
 use tracing::info;
@@ -70,12 +71,8 @@ pub struct State {
     pub(super) records_reads: bool,
     /// How often the log says that the client reached a limit.
     pub(super) limits_logged: u32,
-    pub(super) opened: Instant,
-    /// Since when the socket has taken nothing although bytes are queued.
-    pub(super) stalled: Option<Instant>,
+    pub(super) timeouts: Timeouts,
     pub(super) ending: Option<Ending>,
-    /// Since when `ending` is set.
-    pub(super) ended: Option<Instant>,
 }
 
 /// What a message stream does.
@@ -123,10 +120,8 @@ impl State {
             watch: Watch::default(),
             records_reads: false,
             limits_logged: 0,
-            opened: now,
-            stalled: None,
+            timeouts: Timeouts::new(now),
             ending: None,
-            ended: None,
         }
     }
 
@@ -312,7 +307,7 @@ impl State {
         self.transport.drop_input();
         if !matches!(self.ending, Some(Ending::Broken(_))) {
             self.ending = Some(ending);
-            self.ended.get_or_insert_with(Instant::now);
+            self.timeouts.handle_end(Instant::now());
         }
     }
 

@@ -62,7 +62,11 @@ impl State {
     pub(super) fn end_waiting(&mut self, own: &Client, play: &Play) {
         if self.waiting.remove(play.id()) {
             play.trace().leave(|| own.why_no_media(play));
-        } else if self.stalled.is_some_and(|since| since.elapsed() >= STALLED) {
+        } else if self
+            .timeouts
+            .stalled_since()
+            .is_some_and(|since| since.elapsed() >= STALLED)
+        {
             play.trace().fail(Fault::STALLED);
         }
     }

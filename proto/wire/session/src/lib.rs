@@ -139,6 +139,7 @@ pub mod roster;
 pub mod server;
 pub mod status;
 mod stream;
+pub mod timeouts;
 
 pub use client::ClientSession;
 pub use error::{Error, Limit, Misbehaviour, Misuse};

@@ -14,4 +14,5 @@ mod object_collapse;
 mod object_wire;
 mod remote_object;
 mod remote_objects;
+mod timeouts;
 mod transcript;
