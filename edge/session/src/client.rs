@@ -293,9 +293,8 @@ impl Client {
             self.review(&mut state, now);
         }
         state.handle_publish_timeouts(self, now);
-        state
-            .objects
-            .expire(now, self.context.settings.objects.write_wait);
+        let write_wait = self.context.settings.objects.write_wait;
+        state.objects.requests.expire(now, write_wait);
         state.spans.handle_timeout(now);
         state.report_waiting(self, now);
         state.session.handle_timeout(now);
@@ -325,7 +324,7 @@ impl Client {
             state
                 .timeouts
                 .deadline(state.transport.is_open(), WRITE_STALL),
-            state.objects.deadline(write_wait),
+            state.objects.requests.deadline(write_wait),
             state.spans.deadline(),
             state.waiting.deadline(),
             state.session.deadline(),

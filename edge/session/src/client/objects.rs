@@ -7,17 +7,17 @@
 mod operations;
 mod updates;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use access::Verb;
 use amf::Value;
 use bytes::Bytes;
 use ledger::replica::{Access, CallId, Subscriber, SubscriberId};
-use model::object::{ObjectAsk, ObjectEvent, ObjectStatus, ObjectUpdate};
+use model::object::{ObjectAsk, ObjectStatus, ObjectUpdate};
 use model::{AppInstance, ObjectKey, ObjectKind, ObjectName, Policy, SessionId};
-use session::object::{Collapse, ObjectRequest, Position, Pressure, Progress};
+use session::object::{Collapse, InFlight, ObjectRequest, Position, Pressure, Progress, Resumes};
 use session::{Connect, Reply, RequestId};
 use tracing::info;
 
@@ -45,14 +45,11 @@ pub(super) struct Objects {
     is_told: bool,
     /// The replica knows the client.
     is_known: bool,
-    /// Requests in flight, oldest first.
-    requests: VecDeque<InFlight>,
-    requests_max: usize,
+    pub(super) requests: InFlight,
     /// Objects that the client has asked to use, without a response. A repeated request gets no response of
     /// its own: a response contains the whole object, and a request is a few bytes.
     opening: BTreeSet<ObjectName>,
-    /// How often the client may still resume, and since when it is counted.
-    resumes: (u32, Option<Instant>),
+    resumes: Resumes,
     /// Objects in use, and what the client may do with them. The session limits how many.
     uses: BTreeMap<ObjectName, Access>,
     /// Updates that wait for room.
@@ -60,12 +57,6 @@ pub(super) struct Objects {
     /// The positions that are sent to the client after those updates.
     passed: BTreeMap<ObjectName, (ObjectKind, Position)>,
     operations: operations::Operations,
-}
-
-struct InFlight {
-    since: Instant,
-    /// Set for a broadcast, which comes back as it is. Everything else gets a response.
-    broadcast: Option<Bytes>,
 }
 
 impl Objects {
@@ -89,10 +80,9 @@ impl Objects {
             is_forbidden: false,
             is_told: false,
             is_known: false,
-            requests: VecDeque::new(),
-            requests_max: usize::MAX,
+            requests: InFlight::default(),
             opening: BTreeSet::new(),
-            resumes: (RESUMES_MAX, None),
+            resumes: Resumes::default(),
             uses: BTreeMap::new(),
             behind: BTreeMap::new(),
             passed: BTreeMap::new(),
@@ -126,11 +116,6 @@ impl Objects {
         self.is_known
     }
 
-    /// Whether the client must not be read because too many of its requests are in flight.
-    pub(super) fn is_full(&self) -> bool {
-        self.requests.len() >= self.requests_max
-    }
-
     /// Identifies the client as a publisher: by `token`, or by its session if it chose that.
     pub(super) fn token(&self, token: Bytes) -> Bytes {
         if token.is_empty() && self.is_durable {
@@ -139,82 +124,30 @@ impl Objects {
         token
     }
 
-    /// When [`Self::expire`] is due, if the client is not read.
-    pub(super) fn deadline(&self, wait: Duration) -> Option<Instant> {
-        let first = self.requests.front().filter(|_| self.is_full())?;
-        Some(first.since + wait + SLACK)
-    }
-
-    /// Removes requests that will never get a response, such as broadcasts of a client that does not use the
-    /// object.
-    pub(super) fn expire(&mut self, now: Instant, wait: Duration) {
-        while self
-            .requests
-            .front()
-            .is_some_and(|request| now >= request.since + wait + SLACK)
-        {
-            self.requests.pop_front();
-        }
-    }
-
     /// Whether the client may continue this session.
     fn may_resume(&mut self, session: SessionId, now: Instant) -> Result<(), &'static str> {
         if self.is_durable && session != self.session {
             return Err("this connection has another session");
         }
-        let (left, since) = &mut self.resumes;
-        let begun = *since.get_or_insert(now);
-        let seconds = now.saturating_duration_since(begun).as_secs();
-        if seconds > 0 {
-            let more = u32::try_from(seconds).unwrap_or(u32::MAX);
-            *left = left.saturating_add(more).min(RESUMES_MAX);
-            *since = Some(now);
+        if !self.resumes.take(now) {
+            return Err("the client resumes its session too often");
         }
-        *left = left
-            .checked_sub(1)
-            .ok_or("the client resumes its session too often")?;
         Ok(())
     }
 
     /// A request has got its response.
     fn end_request(&mut self, metrics: &ShardMetrics) {
-        let first = self.requests.iter().position(|it| it.broadcast.is_none());
-        if let Some(request) = self.requests.remove(first.unwrap_or_default()) {
-            let took = request.since.elapsed().as_secs_f64();
-            metrics.requests.observe(took);
-        }
-    }
-
-    /// Removes broadcasts that have come back.
-    fn end_broadcasts(&mut self, update: &ObjectUpdate) {
-        if self.requests.is_empty() {
-            return;
-        }
-        for event in &update.events {
-            if let ObjectEvent::Send(payload) = event
-                && let Some(own) = self
-                    .requests
-                    .iter()
-                    .position(|it| it.broadcast.as_ref() == Some(payload))
-            {
-                self.requests.remove(own);
-            }
+        if let Some(since) = self.requests.handle_response() {
+            metrics.requests.observe(since.elapsed().as_secs_f64());
         }
     }
 }
-
-/// Responses arrive within `objects.write_wait` and this.
-const SLACK: Duration = Duration::from_millis(500);
 
 /// The default lease of a lock.
 const LEASE_MS: u32 = 10_000;
 
 /// The longest lease of a lock: the holder blocks all other writers.
 const LEASE_MS_MAX: u32 = 60_000;
-
-/// How often in a row a client may resume its session, and so announce its next request number; in the long
-/// run once per second. A client that reconnects does so once.
-const RESUMES_MAX: u32 = 8;
 
 /// The call of a client that wants no response.
 const NO_RESPONSE: CallId = CallId(u64::MAX);
@@ -224,7 +157,7 @@ impl State {
     pub(super) fn begin_objects(&mut self, connect: &Connect, settings: &config::Objects) {
         let app = connect.at.app.as_str();
         self.objects.at = Some(connect.at.clone());
-        self.objects.requests_max = settings.under_way;
+        self.objects.requests.set_max(settings.under_way);
         self.objects.policy = match settings.policy {
             Conflict::LastWriterWins => Policy::LastWriterWins,
             Conflict::Optimistic if settings.last_writer_wins.iter().any(|a| a == app) => {
@@ -301,11 +234,7 @@ impl State {
         let is_use = request.asks.iter().any(|it| matches!(it, ObjectAsk::Use));
         let may_operate = is_use && self.may_operate_in(own, &request.name);
         for ask in &request.asks {
-            let mut begin = |broadcast| {
-                let since = now;
-                let in_flight = InFlight { since, broadcast };
-                self.objects.requests.push_back(in_flight);
-            };
+            self.objects.requests.handle_ask(ask, now);
             match ask {
                 ObjectAsk::Use => {
                     let access = Access {
@@ -313,7 +242,6 @@ impl State {
                         write: request.access.write,
                         operate: may_operate,
                     };
-                    begin(None);
                     self.objects.uses.insert(request.name.clone(), access);
                 }
                 ObjectAsk::Release => {
@@ -322,8 +250,7 @@ impl State {
                     self.objects.passed.remove(&request.name);
                     self.objects.operations.present.remove(&request.name);
                 }
-                ObjectAsk::Write(_) => begin(None),
-                ObjectAsk::Send(payload) => begin(Some(payload.clone())),
+                ObjectAsk::Write(_) | ObjectAsk::Send(_) => {}
             }
         }
         let key = ObjectKey {
@@ -403,9 +330,7 @@ impl State {
         let call = request.map_or(NO_RESPONSE, |request| CallId(request.0));
         if call == NO_RESPONSE {
             // The session limits only calls that want a response.
-            let (since, broadcast) = (now, None);
-            let in_flight = InFlight { since, broadcast };
-            self.objects.requests.push_back(in_flight);
+            self.objects.requests.handle_call(now);
         }
         own.context.replica.send(if is_lock {
             let lease = args.get(1).and_then(Value::as_f64);

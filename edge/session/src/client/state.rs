@@ -146,7 +146,7 @@ impl State {
     pub(super) fn wants_input(&self) -> bool {
         self.ending.is_none()
             && self.transport.queued_responses() < OUTBOX_HIGH_WATER
-            && !self.objects.is_full()
+            && !self.objects.requests.is_full()
             && !self.application.is_releasing()
             && (!self.grants.is_asking() || !self.session.is_full())
             && self.grants.undecided() < CLIENT_QUESTIONS_MAX

@@ -15,6 +15,7 @@
 pub(crate) mod access;
 pub(crate) mod ask;
 pub mod collapse;
+mod limiting;
 mod position;
 mod progress;
 pub mod second;
@@ -27,6 +28,7 @@ use model::object::ObjectAsk;
 use model::{ObjectKind, ObjectName, Version};
 
 pub use collapse::{Collapse, Pressure};
+pub use limiting::{InFlight, Resumes};
 pub use position::{Follow, Position};
 pub use progress::Progress;
 pub use update::{body, body_with_positions, from_message, is_positioned};

@@ -60,7 +60,7 @@ impl Client {
     pub(crate) fn handle_update(self: &Rc<Self>, encoded: &EncodedUpdate) {
         let update = &encoded.update;
         self.update_objects(|state| {
-            state.objects.end_broadcasts(update);
+            state.objects.requests.handle_events(&update.events);
             state.spans.handle_update(update);
             if state.is_behind(&update.name) {
                 let buffer = state.buffer_for(update, encoded.positions.iter().copied());

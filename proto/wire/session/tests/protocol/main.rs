@@ -11,6 +11,7 @@ mod bandwidth;
 mod corpus;
 mod lookups;
 mod object_collapse;
+mod object_limiting;
 mod object_wire;
 mod remote_object;
 mod remote_objects;
