@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt as _;
 use futures_util::future::OptionFuture;
 use relay::publisher::Input;
-use srt::Action;
+use srt::{Action, Awaited, Due, Wait};
 use tracing::debug;
 
 use super::playing::Outflow;
@@ -16,12 +16,6 @@ use crate::neutral::{Adapter as _, Parting};
 use edge_access::{Grant, Request};
 use edge_observe::trace::Fault;
 use edge_transport::srt::Timer;
-
-/// How long a granted call waits for its claim or its first frame. Callers give up after 3 s.
-const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-
-/// A caller that has not repeated its request for this long has given up. gosrt sends it only once.
-const RINGING_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How soon deadlines are looked at again while the socket is full.
 const BLOCKED_RETRY: Duration = Duration::from_millis(10);
@@ -138,36 +132,26 @@ fn prepare(client: &Rc<Client>, outflow: Option<&Outflow>) -> Option<Instant> {
     if let Some(publication) = state.publication(()) {
         publication.ingest.handle_timeout(Input::Read, now);
     }
-    let is_granted = outflow.is_some() || state.inflow.is_some();
-    let answer_due = state
-        .ringing
-        .as_ref()
-        .filter(|_| is_granted)
-        .map(|it| it.since + ANSWER_WITHIN);
-    let first_frame_due = outflow.and_then(|it| it.first_frame_due);
-    let is_due = |at: Option<Instant>| at.is_some_and(|at| at <= now);
-    match outflow {
-        _ if state.is_over() => {}
-        _ if state
-            .ringing
-            .as_ref()
-            .is_some_and(|it| it.heard + RINGING_TIMEOUT <= now) =>
-        {
-            state.ringing = None;
-        }
-        Some(outflow) if is_due(first_frame_due) || is_due(answer_due) && !outflow.may_wait => {
-            state.give_up_play(client, outflow);
-        }
-        _ if is_due(answer_due) => state.accept(now),
-        Some(_) | None => {}
+    let wait = Wait {
+        call: state.call_times(),
+        awaited: match outflow {
+            Some(outflow) => Awaited::Frames {
+                first_by: outflow.first_frame_due,
+                may_wait: outflow.may_wait,
+            },
+            None if state.inflow.is_some() => Awaited::Claim,
+            None => Awaited::Grant,
+        },
+    };
+    match (wait.due(now).filter(|_| !state.is_over()), outflow) {
+        (Some(Due::Forget), _) => state.ringing = None,
+        (Some(Due::Refuse), Some(outflow)) => state.give_up_play(client, outflow),
+        (Some(Due::Accept), _) => state.accept(now),
+        (Some(Due::Refuse), None) | (None, _) => {}
     }
     state.settle(client, now);
     state.awaits_acks = outflow.is_some() && !state.has_room();
-    let own = [
-        answer_due.filter(|at| *at > now),
-        first_frame_due,
-        state.deadline(),
-    ];
+    let own = [wait.deadline(now), state.deadline()];
     let due = own.into_iter().flatten().min().unwrap_or(now + IDLE);
     // Packets stay due while the socket is full.
     let earliest = if client.is_blocked.get() {
@@ -190,7 +174,7 @@ impl State {
     /// When something is due that does not depend on a player's stream.
     fn deadline(&self) -> Option<Instant> {
         let all = [
-            self.ringing.as_ref().map(|it| it.heard + RINGING_TIMEOUT),
+            self.call_times().map(|call| call.abandoned_at()),
             self.connection().and_then(srt::Connection::poll_timeout),
             self.inflow
                 .as_ref()

@@ -30,9 +30,6 @@ pub(super) struct Outflow {
 /// How long an accepted player waits for the first frame.
 const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// After a decision that took this long, a missing frame does not show that the stream is absent.
-const SLOW_GATE: Duration = Duration::from_secs(1);
-
 const COMPLAIN_EVERY: Duration = Duration::from_secs(10);
 
 /// Bytes that an SRT player has not acknowledged, from which on no more frames are read for it. A slow player then lags in its
@@ -50,10 +47,7 @@ impl State {
     ) -> Option<Outflow> {
         let jobs = own.context.settings.ingest.streams.jobs();
         let is_on_demand = jobs.catalog().is_on_demand(&grant.stream().path());
-        let is_late = self
-            .ringing
-            .as_ref()
-            .is_some_and(|it| now >= it.since + SLOW_GATE);
+        let is_late = self.call_times().is_some_and(|call| call.is_late(now));
         let grant = grant.of_rendition(jobs.rendition(grant.stream(), query));
         match self.shared.0.readers.watch(&grant) {
             Ok(reader) => Some(Outflow {

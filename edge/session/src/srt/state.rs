@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use srt::{Call, Closed, Connection, Reason, Received, Unlocked};
+use srt::{Call, CallTimes, Closed, Connection, Reason, Received, Unlocked};
 use tracing::info;
 
 use super::Shared;
@@ -48,9 +48,7 @@ pub(super) struct State {
 pub(super) struct Ringing {
     call: Call,
     unlocked: Unlocked,
-    pub(super) since: Instant,
-    /// When the caller has last repeated its request.
-    pub(super) heard: Instant,
+    times: CallTimes,
 }
 
 /// How often the figures of the connection are passed to its session.
@@ -68,8 +66,7 @@ impl State {
         let ringing = Ringing {
             call,
             unlocked,
-            since: now,
-            heard: now,
+            times: CallTimes::new(now),
         };
         Self {
             shared,
@@ -97,7 +94,13 @@ impl State {
             .ringing
             .as_mut()
             .filter(|it| it.call.socket_id() == call.socket_id());
-        own.map(|ringing| ringing.heard = now).is_some()
+        own.map(|ringing| ringing.times.handle_repetition(now))
+            .is_some()
+    }
+
+    /// `None` once the call has its answer.
+    pub(super) fn call_times(&self) -> Option<CallTimes> {
+        self.ringing.as_ref().map(|ringing| ringing.times)
     }
 
     /// Answers the call, unless it has an answer.

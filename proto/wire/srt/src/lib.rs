@@ -18,6 +18,7 @@
 
 #![forbid(unsafe_code)]
 
+mod answering;
 mod caller;
 mod connection;
 mod crypto;
@@ -36,6 +37,7 @@ mod stream_id;
 #[cfg(test)]
 mod tests;
 
+pub use answering::{Awaited, CallTimes, Due, Wait};
 pub use caller::{CallError, Caller, Dial};
 pub use connection::{Closed, Connection, Stats};
 pub use crypto::{BadPassphrase, KeyLength, Passphrase};

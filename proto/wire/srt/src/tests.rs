@@ -1,5 +1,6 @@
 //! Tests of the machines together.
 
+mod answers;
 mod handshakes;
 mod inputs;
 mod network;
