@@ -166,3 +166,62 @@ impl Drop for ChildPermit {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn child(permits: &Permits) -> Result<ChildPermit, Failure> {
+        permits.child("FFmpeg".to_owned(), Price::AUDIO, false)
+    }
+
+    #[test]
+    fn the_permit_of_a_child_follows_its_memory_but_keeps_the_usual_price() {
+        let mut permit = child(&Permits::new(Budget::new(1_000 * MIB))).unwrap();
+        let usual = Price::AUDIO.usual;
+        for (used, steps) in [
+            (usual, 0),
+            (usual + 1, 1),
+            (usual + 5 * STEP, 5),
+            (usual + 4 * STEP, 5),
+            (usual + 3 * STEP, 4),
+            (0, 0),
+        ] {
+            permit.cover(used).unwrap();
+            assert_eq!(permit.bytes(), usual + steps * STEP, "{used}");
+        }
+    }
+
+    #[test]
+    fn a_child_that_outgrows_its_worker_is_refused_and_leaves_its_room_to_the_next() {
+        let permits = Permits::new(Budget::new(1_000 * MIB));
+        let mut greedy = child(&permits).unwrap();
+        assert_eq!(
+            greedy.cover(1_000 * MIB).unwrap_err().code,
+            memory::NO_MEMORY
+        );
+        assert!(child(&permits).is_err());
+        drop(greedy);
+        assert!(child(&permits).is_ok());
+    }
+
+    #[test]
+    fn a_buffer_near_a_step_keeps_its_part_of_the_budget() {
+        let mut permit = Permits::new(Budget::new(1_000 * MIB)).buffers(false);
+        for (held, parts) in [
+            (BUFFER_STEP - 1, 0),
+            (3 * BUFFER_STEP, 3),
+            (3 * BUFFER_STEP - 1, 3),
+            (0, 1),
+        ] {
+            permit.cover(held).unwrap();
+            assert_eq!(permit.parts.len(), parts, "{held}");
+        }
+        assert_eq!(
+            permit.cover(2_000 << 20).unwrap_err().code,
+            memory::NO_MEMORY
+        );
+    }
+}

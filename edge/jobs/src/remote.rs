@@ -153,3 +153,73 @@ pub(super) const fn code(error: &Error) -> &'static str {
         "broken"
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io;
+
+    use session::client::{Closed, Status};
+
+    use super::*;
+
+    fn explain(error: &Error, is_early: bool) -> Failure {
+        let endpoint = Endpoint::parse("rtmp://host/live", "s3cret-stream-key").unwrap();
+        failure(error, &endpoint, is_early)
+    }
+
+    fn refused(code: &str, description: &str) -> Error {
+        let status = Status {
+            code: code.to_owned(),
+            description: description.to_owned(),
+            ..Status::default()
+        };
+        Error::Refused {
+            step: "publish",
+            status: Box::new(status),
+        }
+    }
+
+    #[test]
+    fn a_closed_connection_is_a_refusal_only_if_it_closes_early() {
+        let reset = Error::Io(io::Error::from(io::ErrorKind::ConnectionReset));
+        for error in [Error::Disconnected, reset] {
+            assert_eq!(explain(&error, true).code, "refused");
+            assert_eq!(explain(&error, false).code, "broken");
+        }
+    }
+
+    #[test]
+    fn a_silent_server_has_not_refused_the_key() {
+        let deaf = Error::Io(io::Error::from(io::ErrorKind::TimedOut));
+        let unresolved = Error::Resolve {
+            host: "host".to_owned(),
+            source: None,
+        };
+        assert_eq!(explain(&deaf, true).code, "stalled");
+        for error in [Error::Closed(Closed::ConnectTimeout), unresolved] {
+            assert_eq!(explain(&error, true).code, "unreachable");
+        }
+    }
+
+    #[test]
+    fn a_name_in_use_differs_from_a_wrong_key_and_neither_shows_the_key() {
+        for (words, code) in [
+            ("is already publishing", jobs::BUSY),
+            ("is unknown", "refused"),
+        ] {
+            let error = refused(
+                "NetStream.Publish.BadName",
+                &format!("s3cret-stream-key {words}"),
+            );
+            let Failure {
+                code: found,
+                message,
+            } = explain(&error, true);
+            assert_eq!(found, code);
+            assert!(
+                message.contains(words) && !message.contains("s3cret"),
+                "{message}"
+            );
+        }
+    }
+}

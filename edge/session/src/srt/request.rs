@@ -130,3 +130,63 @@ pub(super) const fn reason_of(denial: Denial) -> Reason {
         Denial::Unable | Denial::ReadOnly | Denial::Undecided(_) => Reason::UNAVAILABLE,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn reason(id: &str, cause: Cause, code: &'static str) -> Reason {
+        let wanted = Wanted::parse(&Secret::new(id)).unwrap();
+        wanted.reason(&Refusal::new(cause, code, ""))
+    }
+
+    #[test]
+    fn a_denied_caller_is_unauthorized_without_a_secret_and_forbidden_with_one() {
+        for cause in [Cause::Denied, Cause::NoLogin, Cause::Challenge] {
+            for id in ["live/a", "live/a?priority=2", "#!::r=live/a,u=user"] {
+                assert_eq!(reason(id, cause, ""), Reason::UNAUTHORIZED, "{id}");
+            }
+            for id in ["live/a?key=k", "live/a?token=t", "#!::r=live/a,s=k"] {
+                assert_eq!(reason(id, cause, ""), Reason::FORBIDDEN, "{id}");
+            }
+        }
+        assert_eq!(reason("live/a", Cause::Banned, ""), Reason::FORBIDDEN);
+    }
+
+    #[test]
+    fn a_caller_can_tell_a_limit_from_an_outage() {
+        for (cause, code, expected) in [
+            (Cause::TooOften, "", Reason::OVERLOAD),
+            (Cause::Quota, "", Reason::OVERLOAD),
+            (Cause::Unavailable, "limit", Reason::OVERLOAD),
+            (Cause::Unavailable, "webhook_timeout", Reason::UNAVAILABLE),
+        ] {
+            assert_eq!(reason("live/a", cause, code), expected, "{cause:?} {code}");
+        }
+    }
+
+    #[test]
+    fn the_refusal_of_a_stream_id_does_not_repeat_its_key() {
+        let (reason, why) = Wanted::parse(&Secret::new("#!::r=live/a,m=both,s=s3cret"))
+            .err()
+            .unwrap();
+        assert_eq!(reason, Reason::BAD_MODE);
+        assert!(!why.contains("s3cret"), "{why}");
+    }
+
+    #[test]
+    fn a_publisher_learns_whether_its_name_is_taken_or_the_cluster_is_full_or_away() {
+        use relay::Reason::{Draining, InUse, Limit, Superseded};
+        use relay::publisher::Cause::{Decided, NoOrigin};
+
+        for (cause, expected) in [
+            (Decided(InUse), Reason::CONFLICT),
+            (Decided(Superseded), Reason::CONFLICT),
+            (Decided(Limit), Reason::OVERLOAD),
+            (Decided(Draining), Reason::UNAVAILABLE),
+            (NoOrigin, Reason::UNAVAILABLE),
+        ] {
+            assert_eq!(reason_of(cause.into()), expected, "{cause:?}");
+        }
+    }
+}
