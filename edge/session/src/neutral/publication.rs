@@ -56,7 +56,7 @@ pub enum Denial {
 }
 
 /// How a publish ends on the client's side.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Parting<'a> {
     /// The client has ended it.
     Unpublished,
@@ -66,6 +66,19 @@ pub(crate) enum Parting<'a> {
     Silent,
     /// The edge has closed the connection.
     Closed,
+}
+
+impl<'a> Parting<'a> {
+    /// The end of the broadcast, a word for its trace, and the reason for the log. `is_closing` says that the edge shuts down.
+    const fn describe(self, is_closing: bool) -> (End, &'static str, &'a str) {
+        match self {
+            Self::Unpublished => (End::Unpublished, "unpublished", "the client ended it"),
+            _ if is_closing => (End::Drained, "drained", "the edge has shut down"),
+            Self::Broken(why) => (End::Lost, "disconnected", why),
+            Self::Silent => (End::Lost, "session", "the client does not answer"),
+            Self::Closed => (End::Closed, "session", "the connection was closed"),
+        }
+    }
 }
 
 impl Publication {
@@ -169,15 +182,7 @@ impl<A: Adapter> Client<A> {
 
     /// The client ends a publish, or is gone.
     pub(crate) fn end_publication(&self, publication: Publication, parting: Parting<'_>) {
-        let (how, word, why) = match parting {
-            Parting::Unpublished => (End::Unpublished, "unpublished", "the client ended it"),
-            _ if self.context.is_closing.get() => {
-                (End::Drained, "drained", "the edge has shut down")
-            }
-            Parting::Broken(why) => (End::Lost, "disconnected", why),
-            Parting::Silent => (End::Lost, "session", "the client does not answer"),
-            Parting::Closed => (End::Closed, "session", "the connection was closed"),
-        };
+        let (how, word, why) = parting.describe(self.context.is_closing.get());
         let mut ingest = publication.ingest;
         if how == End::Lost && matches!(parting, Parting::Silent) {
             ingest.note_timeout();
@@ -204,4 +209,46 @@ pub(crate) fn publisher_token(query: &str) -> Bytes {
 pub(crate) fn publisher_priority(query: &str) -> Option<Priority> {
     let number = model::url::values(query, "priority").next()?.parse().ok()?;
     Some(Priority::of_encoder(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_broadcast_is_lost_only_if_its_connection_fails_at_an_edge_that_stays() {
+        for (parting, staying, closing) in [
+            (Parting::Unpublished, End::Unpublished, End::Unpublished),
+            (Parting::Broken("reset"), End::Lost, End::Drained),
+            (Parting::Silent, End::Lost, End::Drained),
+            (Parting::Closed, End::Closed, End::Drained),
+        ] {
+            assert_eq!(parting.describe(false).0, staying, "{parting:?}");
+            assert_eq!(parting.describe(true).0, closing, "{parting:?}");
+        }
+    }
+
+    #[test]
+    fn a_token_that_is_too_long_is_ignored_and_not_truncated() {
+        let longest = "a".repeat(ledger::limits::TOKEN_BYTES_MAX);
+        assert_eq!(
+            publisher_token(&format!("key=k&publisher={longest}")),
+            longest
+        );
+        assert_eq!(publisher_token(&format!("publisher={longest}a")), "");
+        assert_eq!(publisher_token("key=k"), "");
+    }
+
+    #[test]
+    fn a_priority_is_the_nearest_one_of_an_encoder_unless_it_is_no_number() {
+        let queries = [
+            "priority=2",
+            "priority=0",
+            "priority=10",
+            "priority=high",
+            "",
+        ];
+        let priorities = queries.map(|query| publisher_priority(query).map(Priority::get));
+        assert_eq!(priorities, [Some(2), Some(1), Some(9), None, None]);
+    }
 }

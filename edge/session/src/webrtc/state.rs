@@ -59,6 +59,23 @@ pub(super) enum Ending {
     Expelled(Fault),
 }
 
+impl Ending {
+    /// How the session's publish ends.
+    fn parting(&self, is_connected: bool, is_draining: bool) -> Parting<'_> {
+        match self {
+            // No broadcast has begun, so none is lost or has ended.
+            Self::ByClient | Self::Failed(_) if !is_connected => Parting::Closed,
+            Self::ByClient => Parting::Unpublished,
+            Self::ByServer | Self::Expelled(_) if !is_draining => Parting::Closed,
+            Self::Expelled(_) => Parting::Closed,
+            Self::ByServer => Parting::Broken("the edge drains"),
+            Self::Silent => Parting::Silent,
+            Self::HandedOver => Parting::Broken("the publisher has reached another edge"),
+            Self::Failed(fault) => Parting::Broken(&fault.text),
+        }
+    }
+}
+
 impl State {
     pub(super) fn new(shared: Shared, peer: Peer, wire: Wire, now: Instant) -> Self {
         Self {
@@ -169,19 +186,7 @@ impl State {
         self.pass_frames(own, now);
         self.peer.close();
         self.drain(own, now);
-        let parting = match ending {
-            // No broadcast has begun, so none is lost or has ended.
-            Ending::ByClient | Ending::Failed(_) if !self.is_connected => Parting::Closed,
-            Ending::ByClient => Parting::Unpublished,
-            Ending::ByServer | Ending::Expelled(_) if !own.context.is_draining.get() => {
-                Parting::Closed
-            }
-            Ending::Expelled(_) => Parting::Closed,
-            Ending::ByServer => Parting::Broken("the edge drains"),
-            Ending::Silent => Parting::Silent,
-            Ending::HandedOver => Parting::Broken("the publisher has reached another edge"),
-            Ending::Failed(fault) => Parting::Broken(&fault.text),
-        };
+        let parting = ending.parting(self.is_connected, own.context.is_draining.get());
         if let Some(inflow) = self.inflow.take() {
             own.end_publication(inflow.publication, parting);
         }
@@ -284,5 +289,40 @@ impl Adapter for State {
             self.end(Ending::Expelled(Fault::new("limit", why)));
             own.wake.notify_one();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fault() -> Fault {
+        Fault::new("timeout", "why")
+    }
+
+    #[test]
+    fn a_publisher_that_has_never_connected_neither_ends_nor_loses_a_broadcast() {
+        let failed = Ending::Failed(fault());
+        assert_eq!(Ending::ByClient.parting(false, false), Parting::Closed);
+        assert_eq!(failed.parting(false, false), Parting::Closed);
+        assert_eq!(Ending::ByClient.parting(true, false), Parting::Unpublished);
+        assert_eq!(failed.parting(true, false), Parting::Broken("why"));
+    }
+
+    #[test]
+    fn a_publish_may_go_on_elsewhere_after_a_drain_or_a_handover_but_not_after_an_expulsion() {
+        assert_eq!(Ending::ByServer.parting(true, false), Parting::Closed);
+        assert!(matches!(
+            Ending::ByServer.parting(true, true),
+            Parting::Broken(_)
+        ));
+        assert!(matches!(
+            Ending::HandedOver.parting(false, false),
+            Parting::Broken(_)
+        ));
+        assert_eq!(
+            Ending::Expelled(fault()).parting(true, true),
+            Parting::Closed
+        );
     }
 }
