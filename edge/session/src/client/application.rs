@@ -53,6 +53,7 @@ pub(super) enum Application {
 }
 
 /// A client that a script has accepted.
+#[derive(Default)]
 pub(super) struct Member {
     last: u32,
     /// Calls of the script, by the numbers that the client knows.
@@ -60,6 +61,16 @@ pub(super) struct Member {
     /// Commands that the script has not answered, by the numbers that it knows.
     offers: BTreeMap<u64, Offer>,
     offered: u64,
+}
+
+impl Member {
+    /// Numbers a call of the script, which `send` passes to the client.
+    fn ask<E>(&mut self, request: u64, send: impl FnOnce(u32) -> Result<(), E>) -> Result<(), E> {
+        self.last = self.last % CALLS + 1;
+        let call = CALLS + self.last;
+        self.calls.insert(call, request);
+        send(call)
+    }
 }
 
 impl Application {
@@ -329,12 +340,7 @@ impl State {
             }) => {
                 self.objects.is_forbidden = forbids_objects;
                 self.figures.note_access(&read, &write);
-                let member = Application::Member(Member {
-                    last: 0,
-                    calls: BTreeMap::new(),
-                    offers: BTreeMap::new(),
-                    offered: 0,
-                });
+                let member = Application::Member(Member::default());
                 let before = std::mem::replace(&mut self.application, member);
                 if let Application::Asked {
                     request,
@@ -511,10 +517,9 @@ impl State {
         let called = if request == 0 {
             self.session.call(method, read(args), now)
         } else {
-            member.last = member.last % CALLS + 1;
-            let call = CALLS + member.last;
-            member.calls.insert(call, request);
-            self.session.ask(call, method, read(args), now)
+            member.ask(request, |call| {
+                self.session.ask(call, method, read(args), now)
+            })
         };
         if let Err(error) = called {
             // A client that knows only AMF0 cannot be sent everything.
@@ -536,6 +541,21 @@ mod tests {
     use model::VhostName;
 
     use super::*;
+
+    #[test]
+    fn the_numbers_of_a_scripts_calls_wrap_above_those_of_the_client() {
+        let mut member = Member {
+            last: CALLS - 1,
+            ..Member::default()
+        };
+        for request in [7, 8] {
+            member.ask(request, |_| Ok::<_, ()>(())).unwrap();
+        }
+        assert_eq!(
+            member.calls,
+            BTreeMap::from([(2 * CALLS, 7), (CALLS + 1, 8)])
+        );
+    }
 
     #[test]
     fn scripts_know_streams_by_their_name_in_the_instance() {
