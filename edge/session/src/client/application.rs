@@ -68,8 +68,9 @@ impl Member {
     fn ask<E>(&mut self, request: u64, send: impl FnOnce(u32) -> Result<(), E>) -> Result<(), E> {
         self.last = self.last % CALLS + 1;
         let call = CALLS + self.last;
+        send(call)?;
         self.calls.insert(call, request);
-        send(call)
+        Ok(())
     }
 }
 
@@ -555,6 +556,13 @@ mod tests {
             member.calls,
             BTreeMap::from([(2 * CALLS, 7), (CALLS + 1, 8)])
         );
+    }
+
+    #[test]
+    fn a_call_that_cannot_be_sent_awaits_no_answer() {
+        let mut member = Member::default();
+        assert_eq!(member.ask(7, |_| Err("unwritable")), Err("unwritable"));
+        assert!(member.calls.is_empty());
     }
 
     #[test]
