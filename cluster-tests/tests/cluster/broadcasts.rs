@@ -39,6 +39,34 @@ fn segments(edge: SocketAddr, query: &str) -> Vec<String> {
         .collect()
 }
 
+/// The frames in these files of live HLS. The requests run at the same time, because an edge waits before it refuses one.
+fn live_frames(edge: SocketAddr, paths: &[String]) -> Vec<FrameId> {
+    let get = |path| frames_in(&Request::new("GET", path).send(edge).unwrap().body);
+    std::thread::scope(|scope| {
+        let asked = Vec::from_iter(paths.iter().map(|path| scope.spawn(move || get(path))));
+        Vec::from_iter(asked.into_iter().flat_map(|body| body.join().unwrap()))
+    })
+}
+
+/// The paths of the segments in a channel's live playlist that have frames of this session. `channel` may have a query.
+fn live_segments(edge: SocketAddr, channel: &str, session: u32) -> Vec<String> {
+    let (name, query) = channel.split_once('?').unwrap_or((channel, ""));
+    let playlist = Request::new("GET", &format!("/live/{name}/live.m3u8?{query}"));
+    let playlist = playlist.send(edge).unwrap().text();
+    let files = playlist
+        .lines()
+        .filter(|line| !line.starts_with('#') && line.contains(".m4s"));
+    let has_session = |path: &String| {
+        live_frames(edge, std::slice::from_ref(path))
+            .iter()
+            .any(|frame| frame.session == session)
+    };
+    files
+        .map(|file| format!("/live/{name}/{file}"))
+        .filter(has_session)
+        .collect()
+}
+
 /// Creates the channel, which is recorded. Returns the query of a link.
 fn create(api: &Api, is_private: bool) -> String {
     api.must(&format!(
@@ -59,7 +87,7 @@ fn send(
     send_to(&viewer, encoder, session, numbers);
 }
 
-/// Connects a viewer, and then an encoder. For a minute after a broadcast was hidden, a viewer who joins a running publish
+/// Connects a viewer, and then an encoder. For a minute after a channel has become public, a viewer who joins a running publish
 /// gets no frames until the next key frame.
 fn publish_to_viewer(edge: SocketAddr, link: &str) -> (Manual, Viewer) {
     let viewer = Viewer::play_live(edge, "live", &format!("choir?{link}"));

@@ -445,6 +445,11 @@ impl Grant<Play> {
         self.0.granted.lock().opening()
     }
 
+    /// See [`gate::Grant::withdrawn`].
+    pub fn withdrawn(&self) -> model::Withdrawn {
+        self.0.granted.lock().withdrawn()
+    }
+
     /// Whether the frames that are kept for joining players may be closed to this viewer.
     pub fn is_past_closed(&self) -> bool {
         let granted = self.0.granted.lock();

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use model::LogIndex;
 use settings::Tables;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -20,7 +21,12 @@ struct State {
     tables: Arc<Tables>,
     leased_until: Option<Instant>,
     origin_token: Bytes,
+    reviewers: Vec<watch::Receiver<Option<LogIndex>>>,
 }
+
+/// A part of the edge that sends a recording from its own memory. The value is the position of the settings by which it has checked
+/// that recording, or `None` while it sends none. The edge confirms no later position while this value lives.
+pub type Reviewer = watch::Sender<Option<LogIndex>>;
 
 impl Settings {
     /// The copy, which may be outdated.
@@ -45,6 +51,26 @@ impl Settings {
     /// The fingerprint of the admin token of the origin that has renewed the lease last. Empty if that origin has no token.
     pub fn origin_token(&self) -> Bytes {
         self.0.borrow().origin_token.clone()
+    }
+
+    /// Adds a [`Reviewer`] that sends no recording yet.
+    pub fn add_reviewer(&self) -> Reviewer {
+        let (reviewer, position) = watch::channel(None);
+        self.0.send_if_modified(|state| {
+            state.reviewers.retain(|known| known.has_changed().is_ok());
+            state.reviewers.push(position);
+            false
+        });
+        reviewer
+    }
+
+    /// Waits until no [`Reviewer`] sends a recording by earlier settings than these.
+    pub async fn until_reviewed(&self, position: LogIndex) {
+        let reviewers = self.0.borrow().reviewers.clone();
+        for mut reviewer in reviewers {
+            let is_current = |checked: &Option<LogIndex>| checked.is_none_or(|at| at >= position);
+            let _has_ended = reviewer.wait_for(is_current).await;
+        }
     }
 
     /// Takes a new copy.

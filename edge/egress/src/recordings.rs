@@ -79,15 +79,31 @@ impl Recordings {
         mut generation: LogIndex,
     ) {
         loop {
-            let (changed, now) = (self.library.changed(), self.generation(grant.stream()));
-            // Streams share generations, so only a listing tells whether this recording was erased.
-            let is_erased = std::mem::replace(&mut generation, now) != now
-                && !self.has_first(grant, entries).await;
-            if is_erased || !self.withholds_none(grant, entries).await {
+            let changed = self.library.changed();
+            if self.is_withdrawn(grant, entries, &mut generation).await {
                 return;
             }
             changed.await;
         }
+    }
+
+    /// Whether the grant no longer opens the frames of these entries. `generation` is that of the load, or of the previous call.
+    pub async fn is_withdrawn(
+        &self,
+        grant: &Grant<Play>,
+        entries: &[Entry],
+        generation: &mut LogIndex,
+    ) -> bool {
+        let now = self.generation(grant.stream());
+        // Streams share generations, so only a listing tells whether this recording was erased.
+        let is_erased =
+            std::mem::replace(generation, now) != now && !self.has_first(grant, entries).await;
+        is_erased || !self.withholds_none(grant, entries).await
+    }
+
+    /// See [`Library::confirmed_position`]. The result of [`Self::is_withdrawn`] holds while this position stays the same.
+    pub async fn confirmed_position(&self) -> Option<LogIndex> {
+        self.library.confirmed_position().await
     }
 
     async fn has_first(&self, grant: &Grant<Play>, entries: &[Entry]) -> bool {

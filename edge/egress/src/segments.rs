@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::StreamKey;
+use model::{StreamKey, Withdrawn};
 use node::budget::{Payer, Short};
 use node::telemetry::SpanPlace;
 use parking_lot::Mutex;
@@ -160,11 +160,11 @@ impl Lives {
     /// There is no room for another stream.
     pub fn get(&self, grant: &Grant<Play>, selection: Selection) -> Result<Arc<Live>, Full> {
         let (key, account) = (&(grant.live_stream().clone(), selection), grant.account());
-        let opening = grant.opening();
+        let (opening, withdrawn) = (grant.opening(), grant.withdrawn());
         let opened = opening.map(|it| it.at);
         let mut by_key = self.by_key.lock();
         if let Some(live) = by_key.get(key).filter(|it| it.short().is_none()) {
-            live.withhold_before(opened);
+            live.withhold(opened, withdrawn);
             *live.asked.lock() = Instant::now();
             live.packed.charge.join(account);
             if !live.packed.is_known.load(Ordering::Relaxed) {
@@ -183,6 +183,7 @@ impl Lives {
         if opening.is_some_and(|it| it.is_recent) {
             packed.packager.lock().withhold_past();
         }
+        packed.packager.lock().withdraw(withdrawn);
         let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
@@ -272,14 +273,16 @@ impl Live {
         self.look(Packager::newest).is_some()
     }
 
-    /// Drops the segments of the time in which the channel was private, once for each opening.
-    fn withhold_before(&self, opened: Option<Duration>) {
-        let mut known = self.opened.lock();
-        if opened > *known {
+    /// Drops the segments of the time in which the channel was private, once for each opening, and those of withdrawn publishes.
+    fn withhold(&self, opened: Option<Duration>, withdrawn: Withdrawn) {
+        let (mut known, mut packager) = (self.opened.lock(), self.packed.packager.lock());
+        let is_reopened = opened > *known;
+        if is_reopened {
             *known = opened;
-            self.packed.packager.lock().withhold_past();
-            *self.packed.last_part.lock() = None;
-            *self.popular.lock() = Popular::default();
+            packager.withhold_past();
+        }
+        if packager.withdraw(withdrawn) || is_reopened {
+            *self.packed.last_part.lock() = packager.last_part();
         }
     }
 

@@ -280,8 +280,8 @@ async fn answer(asked: Asked<'_>, query: &str, file: &str) -> Result<Found, Refu
         }
         Request::Media(_) => {
             let found = |packager: &Packager| match live.whole(file) {
-                Some(whole) => Some(Ok(Found::Popular(whole))),
-                None => Some(packager.respond(request, &Vec::new)?.map(Found::Packed)),
+                Some(whole) if packager.has_file(file) => Some(Ok(Found::Popular(whole))),
+                Some(_) | None => Some(packager.respond(request, &Vec::new)?.map(Found::Packed)),
             };
             let found = live.wait(Queue::Media, timeout, found).await;
             return found.unwrap_or_else(|| Err(late()));

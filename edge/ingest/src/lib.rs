@@ -71,6 +71,8 @@ pub struct Options {
     pub record: Option<RecordMode>,
     /// It sends the segment boundaries of another stream, as a rendition does.
     pub has_stamps: bool,
+    /// See [`Cutter::of_replay`].
+    pub is_replay: bool,
     /// Its frames get the times of the timeline, also for viewers of RTMP and FLV. The clocks of other protocols wrap and
     /// jump where those players expect none to.
     pub is_retimed: bool,
@@ -160,6 +162,11 @@ impl Ingest {
         if options.keeps_standby_frames {
             publisher.keep_standby_frames();
         }
+        let cutter = if options.is_replay {
+            Cutter::of_replay()
+        } else {
+            Cutter::default()
+        };
         Self {
             id,
             gate: setup.gate.clone(),
@@ -169,7 +176,7 @@ impl Ingest {
             recorded: VecDeque::new(),
             sampler: Box::new(Sampler::new(setup.trace.clone(), id.0)),
             time: MediaTime::default(),
-            cutter: (!options.has_stamps).then(Cutter::default),
+            cutter: (!options.has_stamps).then_some(cutter),
             line: options.is_retimed.then(Box::default),
             last_cut: None,
             reported_epoch: options.epoch,

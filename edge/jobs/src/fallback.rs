@@ -2,6 +2,7 @@
 
 mod checks;
 mod clips;
+mod excerpt;
 mod pictures;
 
 use std::sync::Arc;
@@ -23,8 +24,10 @@ use tokio::time::{MissedTickBehavior, interval, sleep, sleep_until, timeout};
 pub(super) use self::checks::Checks;
 pub use self::clips::Clips;
 use self::clips::{Content, Ready};
+use self::excerpt::Review;
 use super::job::Job;
 use edge_access::Grant;
+use edge_cluster::settings::Reviewer;
 use edge_egress::{Next, Reader};
 use edge_ingest::{Options, Over, Source};
 use edge_observe::trace::Spans;
@@ -146,10 +149,11 @@ impl Fallback<'_> {
             let offered = phase.wait_for(|it| matches!(it, Phase::Covering | Phase::Announcing));
             let offered = offered.await.map_or(Phase::Covering, |it| *it);
             let mut source = None;
+            let reviewer = self.job.context.gate.leased_settings().add_reviewer();
             let play = async {
                 match offered == Phase::Announcing {
-                    true => self.repeat(poster, &mut source).await,
-                    false => self.play(clip, &mut source).await,
+                    true => self.repeat(poster, &mut source, &reviewer).await,
+                    false => self.play(clip, &mut source, &reviewer).await,
                 }
             };
             let stop = tokio::select! {
@@ -164,6 +168,7 @@ impl Fallback<'_> {
                 Some(source) => source.abandon().await,
                 None => {}
             }
+            drop(reviewer);
             match stop {
                 Some(Stop::Failed(failure)) => {
                     self.job.fail(failure);
@@ -179,9 +184,14 @@ impl Fallback<'_> {
         }
     }
 
-    async fn play(&self, clip: &Ready, source: &mut Option<Source>) -> Result<!, Stop> {
+    async fn play(
+        &self,
+        clip: &Ready,
+        source: &mut Option<Source>,
+        reviewer: &Reviewer,
+    ) -> Result<!, Stop> {
         let Some(stream) = other_stream(self.job).map_err(Stop::Failed)? else {
-            return self.repeat(clip, source).await;
+            return self.repeat(clip, source, reviewer).await;
         };
         let gate = &self.job.context.gate;
         loop {
@@ -200,7 +210,7 @@ impl Fallback<'_> {
             self.job.fail(Failure::new("absent", &why));
             leave(source).await;
             tokio::select! {
-                Err(stop) = self.repeat(clip, source) => return Err(stop),
+                Err(stop) = self.repeat(clip, source, reviewer) => return Err(stop),
                 () = async { while !matches!(reader.next().await, Next::Frame { .. }) {} } => {}
                 () = switched() => {}
             }
@@ -208,7 +218,12 @@ impl Fallback<'_> {
         }
     }
 
-    async fn repeat(&self, clip: &Ready, source: &mut Option<Source>) -> Result<!, Stop> {
+    async fn repeat(
+        &self,
+        clip: &Ready,
+        source: &mut Option<Source>,
+        reviewer: &Reviewer,
+    ) -> Result<!, Stop> {
         let mut clips = clip.subscribe();
         let mut playing = loop {
             let first = clips
@@ -221,6 +236,8 @@ impl Fallback<'_> {
             }
         };
         let mut clip = Loop::new(playing.clip.clone());
+        // A replaced clip finishes its round, so every clip of this publish stays under review.
+        let mut reviews = Vec::from_iter(playing.excerpt.iter().map(Review::of));
         let earlier = self.watcher.own_epoch();
         let source = source.insert(self.open().await?);
         let (mut ticks, mut last, mut elapsed) =
@@ -230,14 +247,15 @@ impl Fallback<'_> {
             ticks.tick().await;
             let now = Instant::now();
             elapsed += CATCH_UP.min(now - std::mem::replace(&mut last, now));
-            if playing.is_withdrawn() {
-                return Err(Stop::Withdrawn);
-            }
             if clips.has_changed().unwrap_or_default()
                 && let Some(next) = clips.borrow_and_update().clone()
             {
                 clip.replace(next.clip.clone());
                 playing = next;
+                reviews.extend(playing.excerpt.iter().map(Review::of));
+            }
+            if !excerpt::are_open(&mut reviews, self.job, reviewer).await {
+                return Err(Stop::Withdrawn);
             }
             while let Some(frame) = clip.poll(elapsed.as_millis().try_into().unwrap_or(u64::MAX)) {
                 self.push(source, frame, earlier).await?;
@@ -273,7 +291,9 @@ impl Fallback<'_> {
 
     async fn open(&self) -> Result<Source, Over> {
         let (context, stream) = (&self.job.context, self.job.stream.clone());
+        let slate = &self.job.rule.definition.slate;
         let options = Options {
+            is_replay: !slate.file.is_empty() || !slate.stream.is_empty(),
             priority: Some(Priority::FALLBACK),
             epoch: Some(self.watcher.own_epoch.clone()),
             ..Options::default()

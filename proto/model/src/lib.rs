@@ -28,6 +28,7 @@ mod split_mix;
 pub mod time;
 pub mod trace;
 pub mod url;
+mod withdrawn;
 
 pub use backoff::Backoff;
 pub use frame::{Class, FourCc, Frame, Kind, Position, Sequenced, Slot};
@@ -39,3 +40,4 @@ pub use recording::RecordMode;
 pub use secret::Secret;
 pub use split_mix::SplitMix;
 pub use time::{MediaTime, Unwrapper};
+pub use withdrawn::Withdrawn;

@@ -10,7 +10,9 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{SOON, Viewer, ports, until, until_some};
 
-use super::{RECORDING, create, frames_at, segments, send, until_off_air};
+use super::{
+    RECORDING, create, frames_at, live_frames, live_segments, segments, send, until_off_air,
+};
 use crate::product::site::{Api, Site};
 
 const FRAMES: u32 = 300;
@@ -191,6 +193,39 @@ fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
         assert_eq!(get(&name).status, 200);
         api.must(change);
         assert_eq!(frames_in(&get(&name).body), [], "{change}");
+    }
+}
+
+#[test]
+fn live_hls_drops_a_broadcast_that_was_closed_on_air_when_its_encoder_goes() {
+    let site = Site::start(1, 1);
+    let (api, edge) = (&site.origins[0], site.public(0));
+    let link = create(api, false);
+    let trim_start = r#"POST /broadcasts/latest/trim?stream=live/choir {"from_ms":3000}"#;
+    let cases = [(HIDE, true), (HIDE, false), (trim_start, true)];
+    for (session, (change, is_orderly)) in (1..).zip(cases) {
+        let mut encoder = Manual::publish(edge, "choir");
+        send(&mut encoder, (edge, &link), session, 0..FRAMES);
+        api.until_recorded("live/choir", session as usize);
+        api.must(change);
+        let mut next = FRAMES;
+        until("the broadcast stays in live HLS", SOON, || {
+            encoder.send(session, next..next + 10);
+            next += 10;
+            !live_segments(edge, "choir", session).is_empty()
+        });
+        let paths = live_segments(edge, "choir", session);
+        if is_orderly {
+            encoder.finish();
+        } else {
+            drop(encoder);
+        }
+        // The requests keep the edge's subscription alive, as a player's do.
+        until("the segments are gone", SOON, || {
+            live_frames(edge, &paths).is_empty()
+        });
+        until_off_air(api);
+        api.must("POST /broadcasts/latest/end?stream=live/choir {}");
     }
 }
 

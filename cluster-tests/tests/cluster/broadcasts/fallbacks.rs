@@ -5,10 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_of, watched};
-use selvage_cluster_tests::lab::{PLAYER, Viewer, stays, until};
+use selvage_cluster_tests::lab::{PLAYER, Viewer, stays, until, until_some};
 use serde_json::Value;
 
-use super::{create, frames_at, send, until_off_air};
+use super::{create, frames_at, live_frames, live_segments, send, send_to, until_off_air};
 use crate::product::serve::Server;
 
 fn start(folder: &Path) -> Server {
@@ -44,34 +44,69 @@ fn has_problem(problems: &Value, code: &str) -> bool {
         .any(|it| it["code"] == code)
 }
 
-#[test]
-fn a_broadcast_leaves_the_fallback_when_it_is_hidden_deleted_or_too_private() {
-    for change in [
-        r#"POST /broadcasts/ID?stream=live/choir {"visibility":"hidden"}"#,
-        "DELETE /broadcasts/ID?stream=live/choir",
-        "DELETE /recordings/live/choir",
-        r#"POST /channels/choir {"private":false}"#,
-    ] {
-        let folder = tempfile::tempdir().unwrap();
-        let server = start(folder.path());
-        let (api, edge) = (&server.api, server.rtmp);
-        let link = create(api, true);
-        let id = record_fallback(&server, &link);
-        api.must(r#"POST /channels/choir {"record":false}"#);
-        let mut stalled = Manual::publish(edge, "choir");
-        send(&mut stalled, (edge, &link), 2, 0..30);
-        let viewer = Viewer::play(edge, "live", &format!("choir?{link}"));
-        until("the fallback repeats the broadcast", PLAYER, || {
-            frames_of_session_1(&viewer) > 0
-        });
-
-        api.must(&change.replace("ID", &id.to_string()));
-        api.until("/streams", |it| it["streams"][0]["source"] != "fallback");
-        let kept = frames_of_session_1(&viewer);
-        stays(change, Duration::from_secs(2), || {
-            frames_of_session_1(&viewer) <= kept + 10
-        });
+/// The channel `shown_on` repeats the private recording of `choir` as its fallback, and then the operator makes a change.
+fn leaves_the_fallback(shown_on: &str, change: &str) {
+    let folder = tempfile::tempdir().unwrap();
+    let server = start(folder.path());
+    let (api, edge) = (&server.api, server.rtmp);
+    let mut link = create(api, true);
+    let id = record_fallback(&server, &link);
+    api.must(r#"POST /channels/choir {"record":false}"#);
+    if shown_on != "choir" {
+        api.must(&format!(
+            r#"POST /channels {{"name":"{shown_on}","private":true}}"#
+        ));
+        api.must(&format!(
+            r#"POST /channels/{shown_on}/fallback {{"file":"live/choir"}}"#
+        ));
+        let issued = api.must(&format!("POST /channels/{shown_on}/links {{}}"));
+        link = format!("key={}", issued["key"].as_str().unwrap());
     }
+    let stream = format!("{shown_on}?{link}");
+    let viewer = Viewer::play_live(edge, "live", &stream);
+    let mut stalled = Manual::publish(edge, shown_on);
+    send_to(&viewer, &mut stalled, 2, 0..30);
+    let paths = until_some("live HLS has the repeated broadcast", PLAYER, || {
+        Some(live_segments(edge, &stream, 1)).filter(|paths| !paths.is_empty())
+    });
+
+    api.must(&change.replace("ID", &id.to_string()));
+    let newcomer = Viewer::play_live(edge, "live", &stream);
+    assert_eq!(live_frames(edge, &paths), []);
+    api.until("/streams", |list| {
+        list["streams"][0]["source"] != "fallback"
+    });
+    let kept = frames_of_session_1(&viewer);
+    stays(change, Duration::from_secs(2), || {
+        frames_of_session_1(&viewer) <= kept + 10 && frames_of_session_1(&newcomer) == 0
+    });
+}
+
+const HIDE: &str = r#"POST /broadcasts/ID?stream=live/choir {"visibility":"hidden"}"#;
+
+#[test]
+fn a_hidden_broadcast_leaves_the_fallback() {
+    leaves_the_fallback("choir", HIDE);
+}
+
+#[test]
+fn a_hidden_broadcast_leaves_the_fallback_of_another_channel() {
+    leaves_the_fallback("foyer", HIDE);
+}
+
+#[test]
+fn a_deleted_broadcast_leaves_the_fallback() {
+    leaves_the_fallback("choir", "DELETE /broadcasts/ID?stream=live/choir");
+}
+
+#[test]
+fn a_deleted_recording_leaves_the_fallback() {
+    leaves_the_fallback("choir", "DELETE /recordings/live/choir");
+}
+
+#[test]
+fn a_private_broadcast_leaves_the_fallback_of_a_channel_that_becomes_public() {
+    leaves_the_fallback("choir", r#"POST /channels/choir {"private":false}"#);
 }
 
 #[test]

@@ -56,6 +56,11 @@ impl Library {
         settings::erasure::generation(&self.0.settings.tables(), key)
     }
 
+    /// The position of the settings with every acknowledged change. `None` if the lease has lapsed.
+    pub async fn confirmed_position(&self) -> Option<LogIndex> {
+        settings::position(&*self.0.settings.confirmed().await?)
+    }
+
     /// See [`Settings::changed`](crate::settings::Settings::changed).
     pub fn changed(&self) -> impl Future<Output = ()> + use<> {
         self.0.settings.changed()

@@ -3,7 +3,6 @@
 use std::future::pending;
 use std::io::Read as _;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -20,17 +19,18 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{sleep, timeout};
 
+use super::excerpt::{Excerpt, Review};
 use super::pictures::{self, Picture};
 use crate::ffmpeg::{self, Ffmpeg, Launch};
 use crate::job::{Context, Job};
 use crate::permits::BufferPermit;
 use edge_access::{Grant, Play};
-use edge_cluster::library::{Audience, Entry, Found};
+use edge_cluster::library::{Audience, Found};
 use edge_observe::trace::Fault;
 
 /// Bytes of an image file.
 const IMAGE_BYTES_MAX: usize = 16 << 20;
-/// How often a job checks that its clip is still in use, and that its picture is the channel's.
+/// How often a job checks that its picture is the channel's.
 const RECHECK_EVERY: Duration = Duration::from_secs(2);
 /// The pauses after a clip could not be made.
 const PAUSES: Backoff = Backoff {
@@ -53,16 +53,15 @@ struct Shelf(Mutex<Vec<(Settings, Format, Weak<Prepared>)>>);
 
 pub(super) struct Prepared {
     pub(super) clip: Arc<Clip>,
-    /// The segments of a file or a recording that the clip is made of.
-    made_of: Vec<Entry>,
-    is_withdrawn: AtomicBool,
+    /// `None` unless the clip is made of a recording.
+    pub(super) excerpt: Option<Arc<Excerpt>>,
     _permit: BufferPermit,
 }
 
 impl Prepared {
-    /// Whether a broadcast in the clip was hidden, closed, trimmed or deleted.
+    /// See [`Excerpt::is_withdrawn`].
     pub(super) fn is_withdrawn(&self) -> bool {
-        self.is_withdrawn.load(Ordering::Relaxed)
+        self.excerpt.as_deref().is_some_and(Excerpt::is_withdrawn)
     }
 }
 
@@ -120,39 +119,21 @@ fn picture_for(job: &Job, content: Content) -> Option<Picture> {
 
 async fn insist((job, content): (&Job, Content), format: Format, ready: &Ready) -> ! {
     loop {
-        let (recordings, file) = (&job.context.recordings, &job.rule.definition.slate.file);
-        let granted = || grant(&job.context, file, &job.stream).ok();
-        let generation = granted().map(|grant| recordings.generation(grant.stream()));
         boxed(prepare_at_last((job, content), format, ready)).await;
-        let Some(clip) = ready.borrow().clone().filter(|it| !it.made_of.is_empty()) else {
+        let Some(excerpt) = ready
+            .borrow()
+            .as_ref()
+            .and_then(|clip| clip.excerpt.clone())
+        else {
             break;
         };
-        while !clip.is_withdrawn() {
-            let Some((grant, generation)) = granted().zip(generation) else {
-                pending().await
-            };
-            tokio::select! {
-                () = boxed(recordings.until_withdrawn(&grant, &clip.made_of, generation)) => break,
-                () = audience_changed(job) => {}
-                () = async { while !clip.is_withdrawn() { sleep(RECHECK_EVERY).await; } } => {}
-            }
+        let mut review = Review::of(&excerpt);
+        while review.is_open(job).await {
+            sleep(super::LOOK_EVERY).await;
         }
-        clip.is_withdrawn.store(true, Ordering::Relaxed);
         ready.send_replace(None);
     }
     pending().await
-}
-
-/// Returns when the stream's channel has become private or public.
-async fn audience_changed(job: &Job) {
-    let audience = || {
-        let grant = grant(&job.context, &job.rule.definition.slate.file, &job.stream);
-        grant.ok().map(|it| it.audience())
-    };
-    let before = audience();
-    while audience() == before {
-        sleep(super::LOOK_EVERY).await;
-    }
 }
 
 async fn prepare_at_last((job, content): (&Job, Content), format: Format, ready: &Ready) {
@@ -358,7 +339,7 @@ async fn of_file(
         None => {
             let encoded = encode(job, Input::Clip(&file.clip), Bytes::new(), format).await?;
             Ok(Prepared {
-                made_of: file.made_of,
+                excerpt: file.excerpt,
                 ..encoded
             })
         }
@@ -403,6 +384,7 @@ const UNFOLDED_MS: u64 = 6 * 3_600_000;
 async fn load(job: &Job) -> Result<Prepared, Failure> {
     let (name, recordings) = (&job.rule.definition.slate.file, &job.context.recordings);
     let unusable = |why: &str| unusable_file(name, why);
+    let generation = recordings.generation(grant(&job.context, name, &job.stream)?.stream());
     let (grant, found) = find_file(&job.context, name, &job.stream).await?;
     let (mut growing, mut made_of) = (Growing::new(job), Vec::new());
     let unfolded = recordings.unfold(&grant, &found.timeline, 0..UNFOLDED_MS, 0);
@@ -432,7 +414,10 @@ async fn load(job: &Job) -> Result<Prepared, Failure> {
     let whole = growing
         .finish()
         .ok_or_else(|| unusable("it has no key frame"))?;
-    Ok(Prepared { made_of, ..whole })
+    // No operator hides a part of a VOD file.
+    let excerpt =
+        (!found.is_file).then(|| Excerpt::new(grant.stream().clone(), made_of, generation));
+    Ok(Prepared { excerpt, ..whole })
 }
 
 /// Uses H.264 and AAC if FFmpeg cannot write the encoder's codecs. `image` is the file of an image.
@@ -527,8 +512,7 @@ impl Growing {
     fn finish(self) -> Option<Prepared> {
         Some(Prepared {
             clip: Arc::new(self.collector.finish()?),
-            made_of: Vec::new(),
-            is_withdrawn: AtomicBool::new(false),
+            excerpt: None,
             _permit: self.permit,
         })
     }

@@ -96,8 +96,12 @@ impl Parts for Reported {
                 Kind::CloseSession(number) => answer = self.close(number).await,
                 Kind::Confirm(entry) => {
                     let mut enforced = self.status.enforced.subscribe();
-                    let confirmed = timeout(EFFECT_TIMEOUT, enforced.wait_for(|it| *it >= entry));
-                    answer.is_late = confirmed.await.is_err();
+                    let confirmed = async {
+                        let _ = enforced.wait_for(|applied| *applied >= entry).await;
+                        let settings = self.status.gate.leased_settings();
+                        settings.until_reviewed(model::LogIndex(entry)).await;
+                    };
+                    answer.is_late = timeout(EFFECT_TIMEOUT, confirmed).await.is_err();
                 }
                 Kind::Clients(question) => {
                     let report = self.clients(question).await;

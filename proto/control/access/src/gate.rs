@@ -27,6 +27,7 @@ mod script;
 mod standing;
 #[cfg(test)]
 mod tests;
+mod withdrawals;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -49,6 +50,7 @@ use self::request::{Asked, Wanted};
 pub use self::request::{Caller, Connect, Connecting, Delete, Play, Publish, Request};
 pub use self::script::ScriptAccess;
 pub use self::standing::Standing;
+pub use self::withdrawals::Withdrawal;
 use crate::channel::{ChannelName, Suffixes, Visibility};
 use crate::issued::IssuedKeys;
 pub use crate::pattern::is_in_folders;
@@ -105,6 +107,7 @@ pub struct Gate {
     admitting_tokens: BTreeSet<ChannelName>,
     pass_secrets: passes::Secrets,
     rehearsals: rehearsals::Rehearsals,
+    withdrawals: withdrawals::Withdrawals,
     /// Channels that were private, and the uptime at which they became public or were created again.
     opened: BTreeMap<ChannelName, Duration>,
     /// Private channels that were deleted, and the uptime until which their streams stay closed.
@@ -139,6 +142,7 @@ impl Gate {
             admitting_tokens: BTreeSet::new(),
             pass_secrets: passes::Secrets::default(),
             rehearsals: rehearsals::Rehearsals::default(),
+            withdrawals: withdrawals::Withdrawals::default(),
             opened: BTreeMap::new(),
             deleted: BTreeMap::new(),
             deployed: BTreeSet::new(),

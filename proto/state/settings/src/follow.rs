@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use access::channel::{ChannelName, Visibility};
-use access::gate::{Gate, Now};
+use access::gate::{Gate, Now, Withdrawal};
 use access::issued::{Hash, IssuedKey, LinkTo};
 use bytes::Bytes;
 use ledger::tables::{Difference, Draft, Path, Schema, Stored, Tables, Transaction};
@@ -191,7 +191,8 @@ pub struct ForGate {
     /// A deleted channel is not listed, because its renditions stay closed for a while.
     suffixes: Vec<(ChannelName, Vec<String>)>,
     deployed: Vec<(String, bool)>,
-    withdrawals: Vec<(String, u64)>,
+    /// Each withdrawal has the wall time until which it matters.
+    withdrawals: Vec<(Withdrawal, u64)>,
 }
 
 impl ForGate {
@@ -272,9 +273,9 @@ impl ForGate {
         for (app, is_deployed) in self.deployed {
             gate.set_deployed(&app, is_deployed);
         }
-        for (stream, until_ms) in self.withdrawals {
+        for (withdrawal, until_ms) in self.withdrawals {
             if now.unix.as_millis() < until_ms.into() {
-                gate.withdraw_past(stream, now);
+                gate.withdraw(withdrawal, now);
                 is_less = true;
             }
         }

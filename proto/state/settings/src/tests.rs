@@ -5,6 +5,7 @@ mod chats;
 mod following;
 mod migration;
 mod stages;
+mod withdrawals;
 
 use jobs::{Definition, Kind};
 use ledger::tables::Outcome;

@@ -54,6 +54,8 @@ pub struct Layout {
     pub(crate) is_start: bool,
     /// The audio track is MP3, which has no configuration that would say so during a pause.
     pub(crate) has_mp3: bool,
+    /// The frames are taken from a recording or from another stream.
+    pub(crate) is_replay: bool,
     /// The formats of the tracks of a live publish.
     pub(crate) formats: Both<Signature>,
     /// One millisecond after the newest frame of each track, or 0. Only an [`Ending`](crate::Ending) sets them.
@@ -151,6 +153,11 @@ impl Cut {
         self.layout.is_none_or(|layout| layout.is_settled)
     }
 
+    /// See [`Cutter::of_replay`](crate::Cutter::of_replay).
+    pub(crate) fn is_replay(&self) -> bool {
+        self.layout.is_some_and(|layout| layout.is_replay)
+    }
+
     /// The usual milliseconds between video frames, if they are known.
     #[must_use]
     pub fn step_ms(&self) -> Option<u64> {
@@ -207,6 +214,7 @@ impl Layout {
             self.is_gap,
             self.has_mp3,
             self.is_start,
+            self.is_replay,
         ];
         let flags = flags.iter().rfold(0, |all, it| all << 1 | u64::from(*it));
         let own = [
@@ -252,6 +260,7 @@ impl Layout {
             is_gap: flag(6),
             has_mp3: flag(7),
             is_start: flag(8),
+            is_replay: flag(9),
         })
     }
 }

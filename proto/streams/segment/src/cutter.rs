@@ -56,6 +56,8 @@ pub struct Cutter {
     video_before: Signature,
     /// The frames come from a file, whose stamps name no formats.
     is_stored: bool,
+    /// See [`Self::of_replay`].
+    is_replay: bool,
     open: Option<Open>,
     clock: Clock,
     tracks: Tracks,
@@ -107,6 +109,16 @@ struct Placed {
 }
 
 impl Cutter {
+    /// For a publish whose frames are taken from a recording or from another stream. The cuts say so, and every edge can then
+    /// [drop the segments](crate::Packager::withdraw) when an operator closes a broadcast.
+    #[must_use]
+    pub fn of_replay() -> Self {
+        Self {
+            is_replay: true,
+            ..Self::default()
+        }
+    }
+
     /// An origin has accepted the publish, and knows this cut of the publish before. Nothing changes if another
     /// origin continues the same publish.
     pub fn begin(&mut self, epoch: Epoch, before: Option<Cut>) {
@@ -127,6 +139,7 @@ impl Cutter {
             wall: self.wall,
             least_wall_ms: self.least_wall_ms,
             is_resumed: self.began.is_some() || self.is_resumed,
+            is_replay: self.is_replay,
             ..Self::default()
         };
     }
@@ -441,6 +454,7 @@ impl Cutter {
             is_gap,
             is_start: placed.is_start && !is_gap,
             has_mp3: self.tracks.has_mp3(),
+            is_replay: self.is_replay,
             formats: if self.is_stored {
                 Both::default()
             } else {

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
-use model::{Class, FourCc, Frame, MediaTime, Position};
+use model::{Class, FourCc, Frame, MediaTime, Position, Withdrawn};
 
 use crate::aligner::{Aligner, Selection};
 use crate::cut::{Cut, window_ms};
@@ -39,6 +39,8 @@ pub struct Packager {
     behind: Option<Position>,
     /// See [`Self::withhold_past`].
     withholds_past: bool,
+    /// See [`Self::withdraw`].
+    withdrawn: Withdrawn,
     /// Viewers no longer wait for a publisher.
     pub(crate) has_ended: bool,
     selection: Selection,
@@ -113,12 +115,37 @@ impl Packager {
         if withholds_past {
             self.withhold_past();
         }
+        self.drop_withdrawn(self.withdrawn);
     }
 
     /// Drops all segments, and makes none of the frames that the edge or the origin has kept. Playlists begin at the next boundary.
     pub fn withhold_past(&mut self) {
         self.segments.clear();
         (self.open, self.is_interrupted, self.withholds_past) = (None, false, true);
+        self.playlists = Default::default();
+        self.parts += 1;
+    }
+
+    /// Drops the segments of publishes that have become withdrawn. Such a publish may still be running, so the segments that follow
+    /// are dropped when the publish ends. Returns whether `withdrawn` has brought anything new.
+    pub fn withdraw(&mut self, withdrawn: Withdrawn) -> bool {
+        let new = withdrawn.beyond(self.withdrawn);
+        self.withdrawn = self.withdrawn.join(withdrawn);
+        self.drop_withdrawn(new);
+        new != Withdrawn::default()
+    }
+
+    fn drop_withdrawn(&mut self, withdrawn: Withdrawn) {
+        let is_covered =
+            |segment: &Segment| withdrawn.covers(segment.epoch, segment.cut.is_replay());
+        if (self.open.as_ref()).is_some_and(|open| is_covered(&open.segment)) {
+            (self.open, self.is_interrupted) = (None, false);
+            self.segments.clear();
+        } else if let Some(last) = self.segments.iter().rposition(is_covered) {
+            self.segments.drain(..=last);
+        } else {
+            return;
+        }
         self.playlists = Default::default();
         self.parts += 1;
     }
@@ -336,6 +363,16 @@ impl Packager {
         }
     }
 
+    /// Whether the packager still has the segment of this file. A copy of the file must not be served once that segment is dropped.
+    #[must_use]
+    pub fn has_file(&self, name: &str) -> bool {
+        let open = self.open.as_ref().map(|open| &open.segment);
+        let mut all = self.segments.iter().chain(open);
+        Name::parse(name).is_some_and(|name| {
+            all.any(|segment| (segment.epoch, segment.cut.number) == (name.epoch, name.number))
+        })
+    }
+
     /// The finished segments that it keeps, oldest first.
     pub(crate) fn finished(&self) -> impl DoubleEndedIterator<Item = &Segment> {
         self.segments.iter()
@@ -429,7 +466,8 @@ impl Packager {
             }
             return;
         };
-        if self.withholds_past && self.behind.is_some() {
+        let is_withdrawn = self.withdrawn.covers(at.epoch, layout.is_replay);
+        if (self.withholds_past || is_withdrawn) && self.behind.is_some() {
             return;
         }
         self.withholds_past = false;
@@ -508,6 +546,7 @@ impl Packager {
             open.truncate();
         }
         self.close(End::LastFrame);
+        self.drop_withdrawn(self.withdrawn);
         self.is_interrupted = false;
         self.advance_listing();
     }

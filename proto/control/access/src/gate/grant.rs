@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 use std::time::Duration;
 
-use model::StreamKey;
+use model::{StreamKey, Withdrawn};
 
 use super::request::{Asked, Wanted};
 use super::{Caller, Connect, Now, Play, Publish, ScriptAccess};
@@ -43,6 +43,7 @@ pub(super) struct Terms {
     /// The token that invites the viewer has a quota.
     pub(super) is_invitation_limited: bool,
     pub(super) opening: Option<Opening>,
+    pub(super) withdrawn: Withdrawn,
     /// The live stream is a rehearsal, and the viewer has no preview.
     pub(super) is_withheld: bool,
     /// The user that has logged in with this request.
@@ -289,6 +290,12 @@ impl Grant<Play> {
     #[must_use]
     pub fn opening(&self) -> Option<Opening> {
         self.granted.terms.opening
+    }
+
+    /// The publishes whose past a live output must drop.
+    #[must_use]
+    pub fn withdrawn(&self) -> Withdrawn {
+        self.granted.terms.withdrawn
     }
 
     /// Who else may have a response.

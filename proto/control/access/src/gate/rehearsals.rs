@@ -19,14 +19,12 @@ pub(super) struct Rehearsals {
     running: BTreeSet<ChannelName>,
     /// The uptime at which the last rehearsal of each channel has ended.
     ended: BTreeMap<ChannelName, Duration>,
-    /// The uptime at which a recent broadcast of each stream was withdrawn.
-    withdrawn: BTreeMap<String, Duration>,
 }
 
 impl Gate {
     /// Sets whether a channel is in rehearsal. Returns whether grants must be reviewed.
     pub fn set_rehearsal(&mut self, name: ChannelName, is_on: bool, now: Now) -> bool {
-        let Rehearsals { running, ended, .. } = &mut self.rehearsals;
+        let Rehearsals { running, ended } = &mut self.rehearsals;
         if is_on {
             return running.insert(name);
         }
@@ -34,14 +32,6 @@ impl Gate {
         let has_ended = running.remove(&name);
         ended.extend(has_ended.then_some((name, now.uptime)));
         has_ended
-    }
-
-    /// A broadcast was hidden, trimmed or deleted while live outputs may still have its frames. They close their past as after a
-    /// rehearsal. Grants must be reviewed.
-    pub fn withdraw_past(&mut self, stream: String, now: Now) {
-        let withdrawn = &mut self.rehearsals.withdrawn;
-        withdrawn.retain(|_, at| now.uptime < *at + PAST_KEPT);
-        withdrawn.insert(stream, now.uptime);
     }
 
     /// The grant with which a part of the server passes a stream on to an audience. It opens no frame of a rehearsal.
@@ -67,6 +57,7 @@ impl Gate {
         let Some(stream) = played else {
             return;
         };
+        terms.withdrawn = self.withdrawn(stream);
         if let Some(ended) = self.end_of_closed_past(stream, now) {
             let public = terms.opening.unwrap_or(ended);
             terms.opening = Some(Opening {
@@ -110,16 +101,10 @@ impl Gate {
         ended.get(&owner.name).copied()
     }
 
-    fn withdrawal(&self, stream: &StreamKey) -> Option<Duration> {
-        let withdrawn = Some(&self.rehearsals.withdrawn).filter(|all| !all.is_empty())?;
-        let source = self.owner_of(stream).map(|channel| channel.stream());
-        withdrawn
-            .get(&source.as_ref().unwrap_or(stream).to_string())
-            .copied()
-    }
-
     fn end_of_closed_past(&self, stream: &StreamKey, now: Now) -> Option<Opening> {
-        let at = self.end_of_rehearsal(stream).max(self.withdrawal(stream))?;
+        let at = self
+            .end_of_rehearsal(stream)
+            .max(self.withdrawal_within_publish(stream))?;
         let is_recent = now.uptime < at + PAST_KEPT;
         Some(Opening {
             at,

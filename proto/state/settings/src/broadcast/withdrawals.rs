@@ -1,7 +1,8 @@
 //! Finds the changes that close frames which live outputs may still have, such as the last segments of live HLS.
 
-use ledger::tables::{Difference, Schema as _, Stored, Tables};
-use model::{StreamKey, VhostName};
+use access::gate::Withdrawal;
+use ledger::tables::{Schema as _, Stored, Tables};
+use model::{Epoch, StreamKey, VhostName};
 use recording::broadcast::{Broadcast, Presence, Trim};
 
 use super::{newest, stream_of};
@@ -10,44 +11,73 @@ use crate::erasure::Erasure;
 /// How long live outputs keep the frames of a broadcast once the next one has begun, and how long origins keep them for new outputs.
 const KEPT_MS: u64 = 60_000;
 
-/// The streams with a broadcast that was closed further while it was off air. Each has the wall time until which that matters.
-/// A change during a broadcast concerns only its recording.
-pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(String, u64)> {
+/// The withdrawals between two copies of the tables. Each has the wall time until which it matters.
+///
+/// A change during a broadcast concerns only its recording, so that broadcast is withdrawn from live outputs when it leaves the air.
+pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u64)> {
+    // Every publish that has begun before these changes has a smaller epoch.
+    let present = Epoch(crate::position(after).unwrap_or_default().0);
     let newest_of = |name: &str| {
-        newest(
-            after,
-            &StreamKey::at_path(VhostName::default_vhost(), name).ok()?,
-        )
+        let stream = StreamKey::at_path(VhostName::default_vhost(), name).ok()?;
+        newest(after, &stream)
     };
-    let changed = |row: Difference<'_>| {
-        let (name, now) = (
-            stream_of(row.path.key::<Broadcast>()?),
-            row.after?.row::<Broadcast>()?,
-        );
-        let earlier = row.before.and_then(Stored::row::<Broadcast>);
-        let closes = earlier
-            .as_ref()
-            .map_or_else(|| now.withholds_any(), |earlier| closes_more(earlier, &now));
-        if !closes || is_on_air(&now) {
-            return None;
+    let (mut found, mut closes_recording) = (Vec::new(), false);
+    for difference in after.since(before, Broadcast::TABLE) {
+        let name = difference.path.key::<Broadcast>().map(stream_of);
+        let now = difference.after.and_then(Stored::row::<Broadcast>);
+        let Some((name, now)) = name.zip(now) else {
+            continue;
+        };
+        let earlier = difference.before.and_then(Stored::row::<Broadcast>);
+        let (closes, leaves_air) = match &earlier {
+            Some(earlier) => (closes_more(earlier, &now), leaves_air(earlier, &now)),
+            None => (now.withholds_any(), false),
+        };
+        closes_recording |= closes;
+        if is_on_air(&now) || !(closes || leaves_air && now.withholds_any()) {
+            continue;
         }
         let successor = newest_of(name).filter(|newest| newest.began_ms > now.began_ms);
-        let until_ms = match (earlier, successor) {
+        let until_ms = match (earlier, &successor) {
             (None, _) => now.aired_ms.saturating_add(KEPT_MS),
             (Some(_), Some(successor)) => successor.began_ms.saturating_add(KEPT_MS),
             (Some(_), None) => u64::MAX,
         };
-        Some((name.to_owned(), until_ms))
-    };
-    let erased = |row: Difference<'_>| {
-        let Erasure(name) = row.after?.row()?;
-        let is_off_air = newest_of(&name).is_some_and(|newest| !is_on_air(&newest));
-        is_off_air.then_some((name, u64::MAX))
-    };
-    let changed = after.since(before, Broadcast::TABLE).filter_map(changed);
-    changed
-        .chain(after.since(before, Erasure::TABLE).filter_map(erased))
-        .collect()
+        found.push((locate(name, &now, successor.as_ref(), present), until_ms));
+    }
+    for difference in after.since(before, Erasure::TABLE) {
+        let Some(Erasure(name)) = difference.after.and_then(Stored::row) else {
+            continue;
+        };
+        closes_recording = true;
+        if let Some(newest) = newest_of(&name).filter(|row| !is_on_air(row)) {
+            found.push((locate(&name, &newest, None, present), u64::MAX));
+        }
+    }
+    found.extend(closes_recording.then_some((Withdrawal::Replays(present), u64::MAX)));
+    found
+}
+
+/// The publishes that have the frames of a broadcast. `successor` is the stream's newest broadcast, if that is another one.
+fn locate(
+    name: &str,
+    row: &Broadcast,
+    successor: Option<&Broadcast>,
+    present: Epoch,
+) -> Withdrawal {
+    let name = name.to_owned();
+    match successor.map(Broadcast::first_epoch) {
+        // The publishes of renditions begin after that of their source.
+        Some(next) if next > row.last_epoch() => Withdrawal::Publishes(name, Epoch(next.0 - 1)),
+        None if row.presence != Presence::OnAir => Withdrawal::Publishes(name, present),
+        Some(_) | None => Withdrawal::Running(name),
+    }
+}
+
+/// The broadcast has ended, or its encoder has left or was lost.
+fn leaves_air(earlier: &Broadcast, now: &Broadcast) -> bool {
+    is_on_air(earlier) && !is_on_air(now)
+        || earlier.presence == Presence::OnAir && now.presence != Presence::OnAir
 }
 
 fn is_on_air(row: &Broadcast) -> bool {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, Slot};
+use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, Slot, Withdrawn};
 use proptest::prelude::*;
 use selvage_segment::{Cut, Cutter, File, Latency, Packager};
 
@@ -299,4 +299,60 @@ fn a_segment_is_nearly_done_when_only_its_last_part_is_missing() {
         let end = (number - first + 2) * 2_000;
         assert!((end - 550..end).contains(&time), "{number} at {time} ms");
     }
+}
+
+/// The epochs of the segments that the low-latency playlist names.
+fn listed_epochs(packager: &Packager) -> Vec<String> {
+    let playlist = packager.playlist(Latency::Low, "").unwrap_or_default();
+    let names = files(packager, &playlist).into_keys();
+    let epochs = names.filter_map(|name| Some(name.split_once('-')?.0.to_owned()));
+    let mut epochs = Vec::from_iter(epochs.filter(|epoch| epoch != "init"));
+    epochs.dedup();
+    epochs
+}
+
+#[test]
+fn a_withdrawn_publish_leaves_the_playlist_and_the_next_one_stays() {
+    let mut cutter = Cutter::default();
+    let first = publish(&mut cutter, 7, 150, 50);
+    cutter.pause();
+    let mut packager = reader(&[first, publish(&mut cutter, 8, 150, 50)].concat(), 0);
+    assert_eq!(listed_epochs(&packager), ["7", "8"]);
+    let withdrawn = Withdrawn {
+        publishes: Epoch(7),
+        replays: Epoch(9),
+    };
+    assert!(packager.withdraw(withdrawn));
+    assert!(!packager.withdraw(withdrawn));
+    packager.end();
+    assert_eq!(listed_epochs(&packager), ["8"]);
+    assert!(!packager.has_file("7-1766006000.m4s"));
+}
+
+#[test]
+fn a_withdrawn_replay_loses_its_past_at_once_and_its_rest_when_it_ends() {
+    let sent = publish(&mut Cutter::of_replay(), 7, 500, 50);
+    let (past, rest) = sent.split_at(sent.len() / 2);
+    let withdrawn = Withdrawn {
+        publishes: Epoch(0),
+        replays: Epoch(9),
+    };
+    let mut packager = reader(past, 0);
+    assert!(packager.has_file("7-1766006000.m4s"));
+    packager.withdraw(withdrawn);
+    assert!(!packager.has_playlist() && !packager.has_file("7-1766006000.m4s"));
+
+    // A fallback of another recording goes on.
+    rest.iter()
+        .for_each(|(at, frame)| packager.push(*at, frame));
+    packager.withdraw(withdrawn);
+    assert_eq!(listed_epochs(&packager), ["7"]);
+    packager.end();
+    assert!(!packager.has_playlist());
+
+    let mut late = Packager::default();
+    late.withdraw(withdrawn);
+    late.wait_for(rest[0].0);
+    past.iter().for_each(|(at, frame)| late.push(*at, frame));
+    assert!(!late.has_playlist(), "the origin has sent the past");
 }
