@@ -51,6 +51,7 @@ use self::origin::Origin;
 pub(super) use self::trimmed::run_trimmed;
 pub(super) use self::turns::run_turns;
 use self::viewers::{Shown, Viewer};
+use crate::agenda::Agenda;
 use crate::dice::Dice;
 use crate::net::{Host, Net};
 
@@ -84,21 +85,19 @@ pub(super) struct Counts {
 /// # Errors
 /// The rule that was broken, and when.
 pub(super) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Counts, String> {
-    let mut world = World::with(seed, trace, 2, encoders::of);
+    let mut world = BroadcastSimulation::with(seed, trace, 2, encoders::of);
     let outcome = world.run(trouble);
     outcome.map_err(|error| format!("{:?}: {error}", world.now))?;
     Ok(world.counts)
 }
 
-struct World {
+struct BroadcastSimulation {
     trace: bool,
     base: Instant,
     now: Duration,
     dice: Dice,
     net: Net,
-    agenda: BTreeMap<(Duration, u64), Event>,
-    /// Events that were scheduled.
-    events: u64,
+    agenda: Agenda<Event>,
     /// The last number that was given to a link, a publish or an output.
     last_number: u64,
     log: Log,
@@ -118,7 +117,7 @@ struct World {
     counts: Counts,
 }
 
-impl World {
+impl BroadcastSimulation {
     fn with(
         seed: u64,
         trace: bool,
@@ -141,8 +140,7 @@ impl World {
             base,
             now: Duration::ZERO,
             net: Net::new(dice.split()),
-            agenda: BTreeMap::new(),
-            events: 0,
+            agenda: Agenda::new(),
             last_number: 0,
             log: Log::new(dice.draw(), base),
             origins: (0..origins).map(Origin::new).collect(),
@@ -298,8 +296,7 @@ impl World {
     // ----- time
 
     fn at(&mut self, after: Duration, event: Event) {
-        self.events += 1;
-        self.agenda.insert((self.now + after, self.events), event);
+        self.agenda.add(self.now + after, event);
     }
 
     /// Schedules the arrival of a message. Messages between two hosts keep their order.
@@ -316,7 +313,7 @@ impl World {
     fn until(&mut self, end: Duration) -> Outcome {
         let mut steps = 0;
         loop {
-            let event = self.agenda.keys().next().map(|(at, _)| *at);
+            let event = self.agenda.next_time();
             let machines = self.edges.iter().filter_map(Edge::deadline);
             let machines = machines.chain(self.origins.iter().filter_map(Origin::deadline));
             let deadline = machines.chain([self.log.member.deadline()]).min();
@@ -335,7 +332,7 @@ impl World {
             self.counts.fingerprint =
                 (self.counts.fingerprint.rotate_left(5) ^ at).wrapping_mul(0x9e37_79b9_7f4a_7c15);
             if event == Some(next)
-                && let Some((_, event)) = self.agenda.pop_first()
+                && let Some(event) = self.agenda.pop()
             {
                 self.handle(event)?;
             } else {

@@ -132,11 +132,11 @@ fn play(case: Case, seed: u64, counts: &mut ChannelCounts) -> Result<bool, Strin
 struct Call<'a> {
     request: &'a Change,
     origin: usize,
-    stage: Stage,
+    step: Step,
     is_lost: bool,
 }
 
-enum Stage {
+enum Step {
     New,
     Barrier(u64),
     Chunks(Vec<u64>),
@@ -149,7 +149,7 @@ impl<'a> Call<'a> {
         Self {
             request,
             origin,
-            stage: Stage::New,
+            step: Step::New,
             is_lost: false,
         }
     }
@@ -158,10 +158,10 @@ impl<'a> Call<'a> {
     fn advance(&mut self, cluster: &mut Cluster) -> Result<bool, String> {
         let origin = self.origin;
         let is_done = |number: &u64| cluster.answer(*number).is_some();
-        self.stage = match &self.stage {
+        self.step = match &self.step {
             _ if self.is_lost => return Ok(false),
-            Stage::New => Stage::Barrier(cluster.ask(origin, |_| None)),
-            Stage::Barrier(number) if is_done(number) => {
+            Step::New => Step::Barrier(cluster.ask(origin, |_| None)),
+            Step::Barrier(number) if is_done(number) => {
                 let writes = requests::chunks(self.request)
                     .into_iter()
                     .map(|(key, chunk)| {
@@ -169,23 +169,23 @@ impl<'a> Call<'a> {
                         let entry = |number| ledger::tables::Entry { number, write };
                         cluster.ask(origin, |number| Some(Command::Tables(entry(number))))
                     });
-                Stage::Chunks(writes.collect())
+                Step::Chunks(writes.collect())
             }
-            Stage::Chunks(numbers) if numbers.iter().all(is_done) => {
+            Step::Chunks(numbers) if numbers.iter().all(is_done) => {
                 let draft = draft(cluster.tables(origin).unwrap(), self.request)?;
                 let transaction = settings::finish(draft).map_err(|why| format!("{why:?}"))?;
                 let command = |number| Some(Command::Transaction(transaction.numbered(number)));
-                Stage::Transaction(cluster.ask(origin, command))
+                Step::Transaction(cluster.ask(origin, command))
             }
-            Stage::Transaction(number) => match cluster.answer(*number) {
+            Step::Transaction(number) => match cluster.answer(*number) {
                 None => return Ok(false),
-                Some(Outcome::Done) => Stage::Acknowledged,
+                Some(Outcome::Done) => Step::Acknowledged,
                 Some(other) => return Err(format!("the only writer gets {other:?}")),
             },
-            Stage::Acknowledged => return Ok(true),
-            Stage::Barrier(_) | Stage::Chunks(_) => return Ok(false),
+            Step::Acknowledged => return Ok(true),
+            Step::Barrier(_) | Step::Chunks(_) => return Ok(false),
         };
-        Ok(matches!(self.stage, Stage::Acknowledged))
+        Ok(matches!(self.step, Step::Acknowledged))
     }
 }
 

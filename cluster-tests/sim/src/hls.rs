@@ -74,7 +74,7 @@ pub(super) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Counts, S
     let small = seed.is_multiple_of(2).then_some(small);
     let mut counts = Counts::default();
     for bytes in std::iter::once(Limits::DEFAULT.bytes).chain(small) {
-        let mut world = World::new(seed, bytes, trace);
+        let mut world = HlsSimulation::new(seed, bytes, trace);
         world.note(format_args!("backlogs have {bytes} bytes"));
         let outcome = world.run(3 * trouble);
         outcome
@@ -86,7 +86,7 @@ pub(super) fn run(seed: u64, trouble: Duration, trace: bool) -> Result<Counts, S
     Ok(counts)
 }
 
-struct World {
+struct HlsSimulation {
     trace: bool,
     base: Instant,
     now: Duration,
@@ -112,7 +112,7 @@ struct World {
     downloads: Downloads,
 }
 
-impl World {
+impl HlsSimulation {
     fn new(seed: u64, backlog_bytes: usize, trace: bool) -> Self {
         let limits = Limits {
             bytes: backlog_bytes,

@@ -142,7 +142,7 @@ enum Scanning {
     Run(io::Result<Scanned>),
 }
 
-struct World {
+struct IndexSimulation {
     dice: Dice,
     disk: Memory,
     index: Index,
@@ -153,7 +153,7 @@ struct World {
     synced: Files,
 }
 
-impl World {
+impl IndexSimulation {
     fn new_segment(&mut self) -> Segment {
         self.made += 1 + u64::from(self.dice.in_thousand(10));
         let (epoch, number) = (self.made / 400, self.made % 400);
@@ -319,7 +319,7 @@ impl World {
 /// The rule that was broken.
 pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
     let disk = Memory::default();
-    let mut world = World {
+    let mut world = IndexSimulation {
         dice: Dice::new(seed ^ 0x1de8),
         index: Index::open(&disk),
         disk,

@@ -83,6 +83,7 @@
     reason = "a simulator: a failure is a panic, and events are printed"
 )]
 
+mod agenda;
 mod broadcast;
 mod channels;
 mod client;
@@ -108,7 +109,7 @@ pub use client::Tally;
 pub use dice::Dice;
 pub use durable::Durable;
 pub use rooms::RoomCounts;
-pub use world::World;
+pub use world::LedgerSimulation;
 
 /// What is simulated.
 #[derive(Clone, Copy, Debug)]
@@ -248,7 +249,7 @@ pub struct Report {
 pub fn run(options: Options) -> Result<Report, String> {
     let mut report = Report::default();
     if matches!(options.worlds, Worlds::All | Worlds::Ledger) {
-        report = play(World::new(options), options, "ledger")?;
+        report = play(LedgerSimulation::new(options), options, "ledger")?;
     }
     // Presence takes many seconds to end, so only some seeds play rooms beside the other worlds.
     if options.worlds == Worlds::Rooms || (options.worlds == Worlds::All && options.seed % 4 == 1) {
@@ -256,7 +257,11 @@ pub fn run(options: Options) -> Result<Report, String> {
             clients: 0,
             ..options
         };
-        let played = play(World::new(options).with_guests(), options, "rooms")?;
+        let played = play(
+            LedgerSimulation::new(options).with_guests(),
+            options,
+            "rooms",
+        )?;
         report.rooms = played.rooms;
         report.fingerprint ^= played.fingerprint;
     }
@@ -308,7 +313,7 @@ pub fn run(options: Options) -> Result<Report, String> {
     Ok(report)
 }
 
-fn play(mut world: World, options: Options, name: &str) -> Result<Report, String> {
+fn play(mut world: LedgerSimulation, options: Options, name: &str) -> Result<Report, String> {
     world.run().map_err(|error| {
         format!(
             "seed {} ({} origins, {} edges, {} clients), at {:?}: {error} -- {}",

@@ -24,6 +24,7 @@ use model::{
     StreamName,
 };
 
+use super::agenda::Agenda;
 use super::client::{Client, Habits, Subject, Verdict};
 use super::clock::Clock;
 use super::dice::Dice;
@@ -56,14 +57,13 @@ const PACE: Pace = Pace {
 const STILL_MAX: u32 = 100_000;
 
 /// The world of one seed.
-pub struct World {
+pub struct LedgerSimulation {
     options: Options,
     base: Instant,
     now: Duration,
     dice: Dice,
     net: Net,
-    agenda: BTreeMap<(Duration, u64), Event>,
-    events: u64,
+    agenda: Agenda<Event>,
     origins: Vec<Origin>,
     edges: Vec<Edge>,
     clients: Vec<Client>,
@@ -212,7 +212,7 @@ enum Repair {
 
 type Outcome = Result<(), String>;
 
-impl World {
+impl LedgerSimulation {
     /// The world of a seed.
     #[must_use]
     pub fn new(options: Options) -> Self {
@@ -282,8 +282,7 @@ impl World {
             now: Duration::ZERO,
             dice,
             net,
-            agenda: BTreeMap::new(),
-            events: 0,
+            agenda: Agenda::new(),
             origins,
             edges,
             clients,
@@ -479,8 +478,7 @@ impl World {
     // ----- time
 
     fn at(&mut self, after: Duration, event: Event) {
-        self.events += 1;
-        self.agenda.insert((self.now + after, self.events), event);
+        self.agenda.add(self.now + after, event);
     }
 
     /// The time on a host's clock.
@@ -511,7 +509,7 @@ impl World {
     }
 
     fn next(&mut self) -> Outcome {
-        let event = self.agenda.keys().next().map(|(at, _)| *at);
+        let event = self.agenda.next_time();
         let mut due: Option<(Duration, Host)> = None;
         for (place, origin) in self.origins.iter().enumerate() {
             if let (Some(member), None) = (&origin.member, &origin.paused) {
@@ -538,7 +536,7 @@ impl World {
         match (event, due) {
             (Some(at), due) if due.is_none_or(|(other, _)| at <= other) => {
                 self.now = self.now.max(at);
-                if let Some((_, event)) = self.agenda.pop_first() {
+                if let Some(event) = self.agenda.pop() {
                     self.handle(event)?;
                 }
             }

@@ -9,7 +9,7 @@ const CLIENTS: usize = 4;
 const SLOTS: [&str; 3] = ["a", "b", "c"];
 
 /// The object, its clients, and their connections.
-struct World {
+struct IdealServer {
     history: History,
     dice: u64,
     at: u64,
@@ -38,7 +38,7 @@ fn chat() -> Object {
     Object { name, incarnation }
 }
 
-impl World {
+impl IdealServer {
     fn run(seed: u64, steps: u32) -> History {
         let mut world = Self {
             history: History::new("random", seed),
@@ -244,7 +244,7 @@ impl World {
 #[test]
 fn histories_of_a_single_object_are_accepted() {
     for seed in 0..60 {
-        let verdict = judge(&World::run(seed, 400));
+        let verdict = judge(&IdealServer::run(seed, 400));
         assert!(verdict.holds(), "seed {seed}: {verdict}");
         assert!(verdict.undecided.is_empty(), "seed {seed}: {verdict}");
     }
@@ -254,7 +254,7 @@ fn histories_of_a_single_object_are_accepted() {
 fn corrupted_histories_are_rejected() {
     let mut spoiled = 0;
     for seed in 0..60 {
-        let mut history = World::run(seed, 400);
+        let mut history = IdealServer::run(seed, 400);
         // In turn: change the version of an accepted write, turn an accepted write into a
         // refusal, change a value that was seen.
         let records = history.records.iter_mut().skip(100);

@@ -9,7 +9,7 @@ use relay::publisher::Cause;
 use relay::{Parting, Priority, PublicationId, Reason};
 
 use super::viewers::picture;
-use super::{Event, Outcome, PICTURE, World};
+use super::{BroadcastSimulation, Event, Outcome, PICTURE};
 use crate::dice::Dice;
 
 /// Pictures from key frame to key frame: about a second.
@@ -77,7 +77,7 @@ pub(super) fn of(streams: &[StreamKey], dice: &mut Dice) -> Vec<Encoder> {
     encoders
 }
 
-impl World {
+impl BroadcastSimulation {
     pub(super) fn connect(&mut self, place: usize) -> Outcome {
         let encoder = &self.encoders[place];
         if encoder.is_over || encoder.at.is_some() {

@@ -8,7 +8,7 @@ use relay::{LinkId, Parting, PublicationId};
 
 use super::log::Changes;
 use super::wire::{ToEdge, ToOrigin};
-use super::{Outcome, World};
+use super::{BroadcastSimulation, Outcome};
 use crate::net::Host;
 
 /// Edges, origins, encoders and viewers are given by their places in the world.
@@ -56,7 +56,7 @@ pub(super) enum Event {
     Repair(usize, Host),
 }
 
-impl World {
+impl BroadcastSimulation {
     pub(super) fn handle(&mut self, event: Event) -> Outcome {
         match event {
             Event::Dial(edge, origin) => self.dial(edge, origin),

@@ -5,10 +5,10 @@ use std::time::Duration;
 use relay::Parting;
 
 use super::log::LOG;
-use super::{Event, Outcome, World};
+use super::{BroadcastSimulation, Event, Outcome};
 use crate::net::Host;
 
-impl World {
+impl BroadcastSimulation {
     pub(super) fn fault(&mut self) -> Outcome {
         if self.is_healed {
             return Ok(());

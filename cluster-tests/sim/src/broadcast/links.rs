@@ -5,7 +5,7 @@ use std::time::Duration;
 use relay::LinkId;
 
 use super::wire::{ToEdge, ToOrigin};
-use super::{Event, Outcome, World};
+use super::{BroadcastSimulation, Event, Outcome};
 use crate::net::Host;
 
 /// A connection. Each end has it until it detects that it is broken.
@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_millis(100);
 /// An edge that lost a connection connects again after this time.
 pub(super) const RECONNECT: Duration = Duration::from_millis(50);
 
-impl World {
+impl BroadcastSimulation {
     pub(super) fn dial(&mut self, edge: usize, origin: usize) -> Outcome {
         let host = Host::Origin(origin);
         if !self.origins[origin].is_up || self.cuts.contains(&(edge, host)) {

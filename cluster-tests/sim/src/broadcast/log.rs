@@ -16,7 +16,7 @@ use member::{Member, Output, Restored, Setup};
 use model::{LogIndex, NodeId, StreamKey};
 
 use super::links::RECONNECT;
-use super::{Event, Outcome, World};
+use super::{BroadcastSimulation, Event, Outcome};
 use crate::net::Host;
 
 /// The log, as a host of the network.
@@ -53,7 +53,7 @@ impl Log {
     }
 }
 
-impl World {
+impl BroadcastSimulation {
     pub(super) fn attach(&mut self, edge: usize) -> Outcome {
         if self.cuts.contains(&(edge, LOG)) {
             self.at(RECONNECT, Event::Attach(edge));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use relay::Reach;
 
 use super::origin::Origin;
-use super::{Outcome, World, encoders};
+use super::{BroadcastSimulation, Outcome, encoders};
 
 /// Origins keep everything for 8 s after a fault, so faults are this many times rarer, and the run is as much longer.
 const SLOWER: u32 = 5;
@@ -15,7 +15,7 @@ const SLOWER: u32 = 5;
 /// # Errors
 /// The rule that was broken, and when.
 pub(crate) fn run_trimmed(seed: u64, trouble: Duration, trace: bool) -> Outcome {
-    let world = || World::with(seed ^ 0x7472_696d, trace, 2, encoders::of);
+    let world = || BroadcastSimulation::with(seed ^ 0x7472_696d, trace, 2, encoders::of);
     play(world(), trouble, "trimmed")?;
     let mut local = world();
     let [edge] = &mut local.edges[..] else {
@@ -25,7 +25,7 @@ pub(crate) fn run_trimmed(seed: u64, trouble: Duration, trace: bool) -> Outcome 
     play(local, trouble, "with local delivery")
 }
 
-fn play(mut world: World, trouble: Duration, name: &str) -> Outcome {
+fn play(mut world: BroadcastSimulation, trouble: Duration, name: &str) -> Outcome {
     world.pause_max *= SLOWER;
     world
         .origins

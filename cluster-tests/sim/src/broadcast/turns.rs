@@ -16,7 +16,7 @@ use relay::{Parting, Priority};
 
 use super::encoders::Encoder;
 use super::log::LOG;
-use super::{Event, Outcome, PICTURE, RECOVERY, World, stream_key};
+use super::{BroadcastSimulation, Event, Outcome, PICTURE, RECOVERY, stream_key};
 
 /// The places of the sources in the world.
 const MAIN: usize = 0;
@@ -34,7 +34,7 @@ const HICCUPS_FORGOTTEN: Duration = Duration::from_mins(1);
 /// # Errors
 /// The rule that was broken, and when.
 pub(crate) fn run_turns(seed: u64, trouble: Duration, trace: bool) -> Result<(), String> {
-    let mut world = World::with(seed ^ 0x7075_726e, trace, 1, |_, dice| {
+    let mut world = BroadcastSimulation::with(seed ^ 0x7075_726e, trace, 1, |_, dice| {
         let token = Bytes::from_static(if dice.in_thousand(300) { b"token" } else { b"" });
         let main = dice.in_thousand(500).then_some(Priority::MAIN);
         let others = [Priority::of_encoder(2), Priority::of_encoder(7)].map(Some);
@@ -49,7 +49,7 @@ pub(crate) fn run_turns(seed: u64, trouble: Duration, trace: bool) -> Result<(),
     outcome.map_err(|error| format!("turns, {:?}: {error}", world.now))
 }
 
-impl World {
+impl BroadcastSimulation {
     pub(super) fn stall(&mut self, encoder: usize, is_stalled: bool) {
         self.note(format_args!("encoder {encoder} stalls: {is_stalled}"));
         self.encoders[encoder].is_stalled = is_stalled;

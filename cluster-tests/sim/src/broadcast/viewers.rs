@@ -9,7 +9,7 @@ use model::{Class, Epoch, Frame, Position, StreamKey};
 use relay::stream::{Event, Item, Output, SubscriptionId};
 use relay::{OutputId, PublicationId, Reach};
 
-use super::{Outcome, World};
+use super::{BroadcastSimulation, Outcome};
 
 /// Origins and publishers' edges keep 8 s of media. A viewer that was cut off for about as long may
 /// miss frames.
@@ -178,7 +178,7 @@ impl Viewer {
     }
 }
 
-impl World {
+impl BroadcastSimulation {
     /// A viewer joins, unless it is there.
     pub(super) fn subscribe(&mut self, viewer: usize) -> Outcome {
         let (output, now) = (OutputId(self.number()), self.instant());

@@ -34,7 +34,7 @@ const MAX_AGE_MS: u64 = 36 * HOUR_MS;
 /// Each event stands for this much of a run's trouble.
 const EVENT: Duration = Duration::from_millis(20);
 
-struct World<'a> {
+struct DiskSimulation<'a> {
     dice: Dice,
     origins: Origins,
     catalog: Catalog,
@@ -66,7 +66,7 @@ pub(super) fn run(
     let mut origins = Origins::new(key, &dice);
     origins.max_age_ms = if dice.in_thousand(400) { MAX_AGE_MS } else { 0 };
     origins.disks[0].is_shared = true;
-    let mut world = World {
+    let mut world = DiskSimulation {
         dice,
         origins,
         catalog: Catalog {
@@ -87,7 +87,7 @@ pub(super) fn run(
     played.map_err(|error| format!("{} ms: {error}", world.origins.now_ms - START_MS))
 }
 
-impl World<'_> {
+impl DiskSimulation<'_> {
     fn play(&mut self, trouble: Duration) -> Result<(), String> {
         for _ in 0..trouble.as_millis() / EVENT.as_millis() {
             self.origins.now_ms += 30_000 + self.dice.draw() % HOUR_MS;
@@ -208,7 +208,7 @@ impl World<'_> {
     }
 }
 
-impl Cluster for World<'_> {
+impl Cluster for DiskSimulation<'_> {
     fn origins(&self) -> &Origins {
         &self.origins
     }

@@ -73,7 +73,7 @@ enum Message {
     Superseded(usize, Vec<(JobId, u64)>),
 }
 
-struct World {
+struct JobSimulation {
     dice: Dice,
     now: Duration,
     log: Log,
@@ -136,7 +136,7 @@ fn run_once(
         .filter(|_| is_flooded);
     let demand = demand.map(|(path, host)| (path, vec![IpAddr::from([192, 0, 2, host])]));
     let base = Instant::now();
-    let mut world = World {
+    let mut world = JobSimulation {
         nodes: (0..ORIGINS)
             .map(|number| Node::new(number, base, &mut dice))
             .collect(),
@@ -231,7 +231,7 @@ impl Node {
     }
 }
 
-impl World {
+impl JobSimulation {
     fn play(&mut self, trouble: Duration, counts: &mut Durable) -> Result<(), String> {
         while self.now < trouble {
             self.disturb();

@@ -26,7 +26,7 @@ struct Node {
     rate: u32,
 }
 
-struct World {
+struct LeaseSimulation {
     dice: Dice,
     now: Duration,
     log: Log,
@@ -47,7 +47,7 @@ pub(super) fn run(
 ) -> Result<(), String> {
     let base = Instant::now();
     let nodes = (0..ORIGINS).map(|number| Node::new(number, base, &mut dice));
-    let mut world = World {
+    let mut world = LeaseSimulation {
         nodes: nodes.collect(),
         dice,
         now: Duration::ZERO,
@@ -88,7 +88,7 @@ impl Node {
     }
 }
 
-impl World {
+impl LeaseSimulation {
     fn play(&mut self, trouble: Duration, counts: &mut Durable) -> Result<(), String> {
         while self.now < trouble {
             self.disturb();

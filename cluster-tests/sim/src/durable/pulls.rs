@@ -52,7 +52,7 @@ struct Connection {
     audio_frames: u32,
 }
 
-struct World {
+struct PullSimulation {
     pull: Pull,
     retries: Retries,
     now: Instant,
@@ -74,7 +74,7 @@ pub(super) fn run(
 ) -> Result<(), String> {
     let urls = ["rtsp://a/", "http://b/", "srt://c:1"].map(|it| Endpoint::parse(it, "").unwrap());
     let zero = Instant::now();
-    let mut world = World {
+    let mut world = PullSimulation {
         pull: Pull::new(&urls),
         retries: Retries::new(Duration::from_secs(30), dice.draw()),
         now: zero,
@@ -113,7 +113,7 @@ pub(super) fn run(
     Ok(())
 }
 
-impl World {
+impl PullSimulation {
     /// Whether both tracks of the first URL are published.
     fn is_well(&self) -> bool {
         let both = self.lines[0].zip(self.publish);

@@ -24,7 +24,7 @@ const TICK: Duration = Duration::from_millis(500);
 
 const STREAM: &str = "live/_definst_/a";
 
-struct World<'a> {
+struct RecordingSimulation<'a> {
     dice: Dice,
     now: Duration,
     log: Log,
@@ -49,7 +49,7 @@ pub(super) fn run(
     counts: &mut Durable,
 ) -> Result<(), String> {
     let key = StreamKey::at_path(VhostName::default_vhost(), STREAM).unwrap();
-    let mut world = World {
+    let mut world = RecordingSimulation {
         origins: Origins::new(key, &dice),
         dice,
         now: Duration::ZERO,
@@ -70,7 +70,7 @@ pub(super) fn run(
     played.map_err(|error| format!("{:?}: {error}", world.now))
 }
 
-impl World<'_> {
+impl RecordingSimulation<'_> {
     fn play(&mut self, trouble: Duration) -> Result<(), String> {
         while self.now < trouble {
             self.disturb()?;
@@ -235,7 +235,7 @@ impl World<'_> {
     }
 }
 
-impl Cluster for World<'_> {
+impl Cluster for RecordingSimulation<'_> {
     fn origins(&self) -> &Origins {
         &self.origins
     }

@@ -15,7 +15,7 @@ use segment::{Cut, Cutter, Packager};
 use super::encoder::Encoder;
 use super::link::{TO_EDGE, ToEdge, ToOrigin, Wire};
 use super::listing::Listing;
-use super::{Outcome, World};
+use super::{HlsSimulation, Outcome};
 use crate::dice::Dice;
 
 /// The true time at the beginning of a run: milliseconds since 1970.
@@ -157,7 +157,7 @@ impl Ingest {
     }
 }
 
-impl World {
+impl HlsSimulation {
     /// The encoder publishes at one of the edges.
     pub(super) fn connect(&mut self) {
         let (edge, number) = (self.dice.below(self.edges.len()), self.number());

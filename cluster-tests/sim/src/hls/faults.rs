@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use relay::Parting;
 
-use super::World;
+use super::HlsSimulation;
 use super::edge::{Edge, skew_ms};
 use super::link::{TO_EDGE, TO_ORIGIN};
 use super::origin::Origin;
 
-impl World {
+impl HlsSimulation {
     pub(super) fn fault(&mut self) {
         let edge = self.dice.below(self.edges.len());
         let origin = self.dice.below(self.origins.len());

@@ -12,9 +12,9 @@ use relay::publisher::{Grant, Outgoing, Uplink};
 use relay::stream::Item;
 use relay::{LinkId, Parting};
 
-use super::{LINK_TIMEOUT, World};
+use super::{HlsSimulation, LINK_TIMEOUT};
 
-/// The indexes of the two directions in [`World::cuts`].
+/// The indexes of the two directions in [`HlsSimulation::cuts`].
 pub(super) const TO_ORIGIN: usize = 0;
 pub(super) const TO_EDGE: usize = 1;
 
@@ -131,7 +131,7 @@ impl Uplink for Wire {
     }
 }
 
-impl World {
+impl HlsSimulation {
     /// Whether messages between an edge and an origin arrive in this direction.
     pub(super) fn is_open(&self, pair: (usize, usize), direction: usize) -> bool {
         self.cuts

@@ -16,7 +16,7 @@ use relay::limits::PAST_MS;
 use relay::publisher::Grant;
 use relay::stream::Item;
 
-use super::World;
+use super::HlsSimulation;
 use super::link::{Link, TO_ORIGIN, ToEdge, ToOrigin};
 
 /// How long an origin waits for a publisher whose link has closed.
@@ -129,7 +129,7 @@ impl Origin {
     }
 }
 
-impl World {
+impl HlsSimulation {
     pub(super) fn run_origin(&mut self, place: usize) {
         if self.origins[place].paused_until > self.now {
             return;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use segment::{Packager, Request, Response};
 
-use super::{Counts, Outcome, World};
+use super::{Counts, HlsSimulation, Outcome};
 
 const PLAYLISTS: [Request<'_>; 2] = [Request::Playlist, Request::LowLatency(None)];
 
@@ -45,7 +45,7 @@ impl Downloads {
     }
 }
 
-impl World {
+impl HlsSimulation {
     /// About once a second a player reloads a playlist of an edge, and downloads its files.
     pub(super) fn play(&mut self, edge: usize) -> Outcome {
         let request = match self.dice.below(30) {

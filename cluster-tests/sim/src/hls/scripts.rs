@@ -5,9 +5,9 @@ use std::time::Duration;
 use media::Limits;
 
 use super::origin::Origin;
-use super::{Outcome, TICK, World};
+use super::{HlsSimulation, Outcome, TICK};
 
-impl World {
+impl HlsSimulation {
     /// One origin with backlogs of this size, and a stream that has run for a while.
     fn running(backlog_bytes: usize) -> Result<Self, String> {
         let mut world = Self::new(0, backlog_bytes, false);
@@ -30,7 +30,7 @@ impl World {
 /// track whose configuration had changed since, and packed segments without the other track under the usual names.
 #[test]
 fn an_edge_that_subscribes_after_two_drops_of_the_backlog_has_both_tracks() -> Outcome {
-    let mut world = World::running(Limits::DEFAULT.bytes)?;
+    let mut world = HlsSimulation::running(Limits::DEFAULT.bytes)?;
     world.origins[0].paused_until = world.now + Duration::from_secs(2);
     world.origins[0].stream.shed();
     world.ingests.values_mut().next().unwrap().encoder.changes += 1;
@@ -45,7 +45,7 @@ fn an_edge_that_subscribes_after_two_drops_of_the_backlog_has_both_tracks() -> O
 #[test]
 fn an_edge_that_misses_frames_of_a_small_backlog_withdraws_nothing() -> Outcome {
     for gives_up in [false, true] {
-        let mut world = World::running(32 << 10)?;
+        let mut world = HlsSimulation::running(32 << 10)?;
         let (edge, pause) = (world.other_edge(), Duration::from_secs(20));
         world.check_listings(edge)?;
         world.edges[edge].paused_until = world.now + pause;

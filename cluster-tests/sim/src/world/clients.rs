@@ -6,12 +6,12 @@ use bytes::Bytes;
 use ledger::replica::{Access, ClaimOutcome, Subscriber, SubscriberId};
 use model::{Epoch, OriginId, SessionId};
 
-use super::{Event, Outcome, World};
+use super::{Event, LedgerSimulation, Outcome};
 use crate::client::{Request, Subject};
 use crate::net::Host;
 use crate::publisher::Publisher;
 
-impl World {
+impl LedgerSimulation {
     pub(super) fn publish(&mut self) -> Outcome {
         for place in 0..self.edges.len() {
             let now = self.instant(Host::Edge(place));

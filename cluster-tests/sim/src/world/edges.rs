@@ -8,10 +8,10 @@ use ledger::watchers::AttachId;
 use ledger::wire::ToOrigin;
 use model::EdgeId;
 
-use super::{Conn, Event, Outcome, PACE, World};
+use super::{Conn, Event, LedgerSimulation, Outcome, PACE};
 use crate::net::Host;
 
-impl World {
+impl LedgerSimulation {
     pub(super) fn start_edge(&mut self, place: usize) {
         let seed = self.dice.draw();
         let now = self.instant(Host::Edge(place));

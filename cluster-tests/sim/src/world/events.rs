@@ -4,11 +4,11 @@ use ledger::watchers::AttachId;
 use ledger::wire::ToEdge;
 use member::{Member, State};
 
-use super::{Event, FAULTS_EVERY, Outcome, World};
+use super::{Event, FAULTS_EVERY, LedgerSimulation, Outcome};
 use crate::net::Host;
 use std::time::Duration;
 
-impl World {
+impl LedgerSimulation {
     pub(super) fn handle(&mut self, event: Event) -> Outcome {
         // Events for a paused host wait.
         let host = match &event {

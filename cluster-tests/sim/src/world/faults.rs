@@ -3,10 +3,10 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use super::{Event, Outcome, Repair, World};
+use super::{Event, LedgerSimulation, Outcome, Repair};
 use crate::net::Host;
 
-impl World {
+impl LedgerSimulation {
     pub(super) fn fault(&mut self) -> Outcome {
         let origins = self.present();
         let origin = origins[self.dice.below(origins.len())];

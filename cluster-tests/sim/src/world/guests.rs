@@ -9,7 +9,7 @@ use ledger::{Applied, Effect, edge};
 use model::object::ObjectAsk;
 use model::{Policy, Version};
 
-use super::{Event, Outcome, World};
+use super::{Event, LedgerSimulation, Outcome};
 use crate::guest::{Call, Guest};
 use crate::net::Host;
 use crate::rooms::{LIST_MAX, decode, items};
@@ -24,7 +24,7 @@ pub(super) struct Line {
     id: SubscriberId,
 }
 
-impl World {
+impl LedgerSimulation {
     /// Adds guests, which use two objects of their own.
     #[must_use]
     pub fn with_guests(mut self) -> Self {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use ledger::expiry::HEARTBEAT_EVERY;
 use model::EdgeLife;
 
-use super::{EDGE_LEASE, Event, Outcome, World};
+use super::{EDGE_LEASE, Event, LedgerSimulation, Outcome};
 use crate::net::Host;
 
 /// An origin passes a heartbeat on to the leader within this time on its own clock.
@@ -15,7 +15,7 @@ const PASSED_ON_WITHIN: Duration = Duration::from_millis(500);
 /// The Raft log commits an entry within this time while there is no fault.
 const COMMITTED_WITHIN: Duration = Duration::from_millis(100);
 
-impl World {
+impl LedgerSimulation {
     /// An edge in an origin's process sends no heartbeats. The open link renews its lease.
     pub(super) const fn sends_heartbeats(&self, edge: usize) -> bool {
         self.options.seed.wrapping_add(edge as u64) % 5 != 4

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use consensus::{About, Change, Membership, Role};
 use member::Restored;
 
-use super::{Event, Origin, Outcome, World, node};
+use super::{Event, LedgerSimulation, Origin, Outcome, node};
 use crate::clock::Clock;
 use crate::disk::Disk;
 use crate::net::Host;
@@ -24,7 +24,7 @@ pub(super) enum Task {
     Exchange(usize, usize),
 }
 
-impl World {
+impl LedgerSimulation {
     /// Plans a change, if none is pending.
     pub(super) fn plan(&mut self) {
         if !self.tasks.is_empty() {

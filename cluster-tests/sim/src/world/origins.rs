@@ -7,12 +7,12 @@ use consensus::Role;
 use member::{Member, Output, Setup};
 use model::{LogIndex, NodeId};
 
-use super::{EDGE_LEASE, Event, Outcome, World};
+use super::{EDGE_LEASE, Event, LedgerSimulation, Outcome};
 use crate::client::Subject;
 use crate::disk::Saved;
 use crate::net::Host;
 
-impl World {
+impl LedgerSimulation {
     pub(super) fn start_origin(&mut self, place: usize) {
         let seed = self.dice.draw();
         let now = self.instant(Host::Origin(place));

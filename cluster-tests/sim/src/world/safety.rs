@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use model::{LogIndex, NodeId};
 
-use super::{Outcome, World};
+use super::{LedgerSimulation, Outcome};
 
-impl World {
+impl LedgerSimulation {
     /// An origin becomes leader. A term has one leader, and a majority has its votes for it on disk.
     pub(super) fn check_elected(&mut self, place: usize, term: u64) -> Outcome {
         let id = self.origins[place].id;

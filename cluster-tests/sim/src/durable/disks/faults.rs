@@ -6,7 +6,7 @@ use model::{Epoch, MediaTime, RecordMode};
 use recording::seal::{Provenance, Seal};
 use recording::{Finished, Segment};
 
-use super::{HOUR_MS, OTHER, Truth, World};
+use super::{DiskSimulation, HOUR_MS, OTHER, Truth};
 use crate::durable::log::ORIGINS;
 use crate::durable::origins::{Cluster as _, Disk, Driver, NEIGHBOUR, THIS};
 
@@ -18,7 +18,7 @@ const WRONG_MS: i64 = 48 * HOUR_MS.cast_signed();
 /// Room for about four segments.
 const SMALL_DISK: u64 = 330;
 
-impl World<'_> {
+impl DiskSimulation<'_> {
     pub(super) fn disturb(&mut self) -> Result<(), String> {
         let origin = self.dice.below(ORIGINS);
         match self.dice.below(100) {

@@ -2,11 +2,11 @@
 
 use model::Class;
 
-use super::World;
+use super::RecordingSimulation;
 use crate::durable::log::{Fault, ORIGINS};
 use crate::durable::origins::{self, Cluster as _, Disk, Driver};
 
-impl World<'_> {
+impl RecordingSimulation<'_> {
     pub(super) fn kill(&mut self, origin: usize) {
         self.note(format_args!("origin-{origin} is killed and starts again"));
         self.origins.restart(origin);

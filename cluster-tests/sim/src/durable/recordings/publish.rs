@@ -8,7 +8,7 @@ use recording::seal::Provenance;
 use recording::{Finished, Session, Writer};
 use segment::Cutter;
 
-use super::{TICK, World};
+use super::{RecordingSimulation, TICK};
 use crate::durable::log::{Fault, ORIGINS};
 use crate::durable::origins::{Cluster as _, NAMES, THIS};
 
@@ -37,7 +37,7 @@ impl Publish {
     }
 }
 
-impl World<'_> {
+impl RecordingSimulation<'_> {
     pub(super) fn start_publish(&mut self, carrier: usize) {
         if self.log.faults[carrier] == Fault::Paused {
             return;
