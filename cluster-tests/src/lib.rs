@@ -5,7 +5,7 @@
 //!   for conditions.
 //! * [`judge`]: checks that shared objects behaved like a single object on one server.
 //! * [`nemesis`]: injects faults into a cluster.
-//! * `tests/cluster/architecture.rs`: the dependencies between crates, and other checks of the sources.
+//! * `tests/quick`: one short test for each protocol and main feature, and checks of the sources.
 //! * `tests/cluster`: one module per topic, and in it one file per guarantee of the product.
 //!
 //! `cluster-tests/run` installs the foreign programs and runs a [tier](lab::tier) of tests. No test sleeps, uses a

@@ -1,7 +1,7 @@
 //! Who may get which frames of a channel's recording, and which frames must still exist, after any sequence of [`Act`]s.
 //!
-//! [`judge`] plays a random sequence on a [`Stage`], and compares the stage with the `model` after every act. The simulator's
-//! stage has the machines of `settings` and `recording`. The cluster tests have a stage with real processes.
+//! [`judge`] plays a random sequence on a [`Subject`], and compares the subject with the `model` after every act. The simulator's
+//! subject has the machines of `settings` and `recording`. The cluster tests have a subject with real processes.
 
 mod machines;
 mod model;
@@ -29,7 +29,7 @@ pub type Frame = (u32, u32);
 /// The number of the publishes of the rendition.
 pub const RENDITION: u32 = 998;
 
-/// How a stage names a broadcast: its ID, and a number that tells it from others with that ID.
+/// How a subject names a broadcast: its ID, and a number that tells it from others with that ID.
 pub type Name = (u64, u64);
 
 /// Something that an encoder, an operator or a server does.
@@ -86,8 +86,8 @@ pub enum Act {
 }
 
 /// A server with one recorded channel, which is public at first and has a link.
-pub trait Stage {
-    /// Whether the stage can let hours pass.
+pub trait Subject {
+    /// Whether the subject can let hours pass.
     const HAS_OUTAGES: bool;
 
     /// Returns when the act has taken effect.
@@ -105,7 +105,7 @@ pub trait Stage {
     /// The frames that operators get of one broadcast, in order.
     fn recording_of(&mut self, broadcast: Name) -> Vec<Frame>;
 
-    /// The frames that an audience is offered, and all frames that it can get in any way. A stage whose reads may lag waits
+    /// The frames that an audience is offered, and all frames that it can get in any way. A subject whose reads may lag waits
     /// for a while until it has those that are `expected`.
     fn frames(
         &mut self,
@@ -129,7 +129,7 @@ pub struct Counts {
     pub withheld: u64,
 }
 
-/// Plays the sequence of a seed on the simulator's stage.
+/// Plays the sequence of a seed on the simulator's subject.
 ///
 /// # Errors
 /// As [`judge`].
@@ -141,8 +141,8 @@ pub fn run(seed: u64, counts: &mut Counts) -> Result<(), String> {
 ///
 /// # Errors
 /// The rule that was broken, with the acts until then.
-pub fn judge<S: Stage>(
-    stage: &mut S,
+pub fn judge<S: Subject>(
+    subject: &mut S,
     seed: u64,
     acts: usize,
     counts: &mut Counts,
@@ -154,7 +154,7 @@ pub fn judge<S: Stage>(
             continue;
         };
         let recording = match act {
-            Act::Trim(name, ..) | Act::Delete(name) => stage.recording_of(name),
+            Act::Trim(name, ..) | Act::Delete(name) => subject.recording_of(name),
             _ => Vec::new(),
         };
         if matches!(act, Act::Trim(_, from_ms, _) if from_ms + 2_000 > recording.len() as u64 * FRAME_MS)
@@ -162,20 +162,20 @@ pub fn judge<S: Stage>(
             continue;
         }
         done.push(act);
-        stage.act(act);
+        subject.act(act);
         model.apply(act, &recording, counts);
-        let checked = check(stage, &mut model, counts);
+        let checked = check(subject, &mut model, counts);
         checked.map_err(|why| format!("act {}: {why}; the acts were {done:?}", done.len()))?;
     }
     Ok(())
 }
 
-fn check(stage: &mut impl Stage, model: &mut Model, counts: &mut Counts) -> Result<(), String> {
+fn check(subject: &mut impl Subject, model: &mut Model, counts: &mut Counts) -> Result<(), String> {
     if let Some(frames) = model.send() {
-        stage.send(&frames);
-        model.name_on_air(stage.on_air())?;
+        subject.send(&frames);
+        model.name_on_air(subject.on_air())?;
     }
-    match (stage.way_in(), model.is_private()) {
+    match (subject.way_in(), model.is_private()) {
         (Some(way), true) => return Err(format!("a stranger plays {way}")),
         (None, false) => return Err("a stranger cannot play the public channel".to_owned()),
         (Some(_), false) | (None, true) => {}
@@ -183,7 +183,7 @@ fn check(stage: &mut impl Stage, model: &mut Model, counts: &mut Counts) -> Resu
     let recorded = model.frames(Audience::Operator).1.len();
     for audience in [Audience::Operator, Audience::Invited, Audience::Viewer] {
         let (must, may) = model.frames(audience);
-        let (offered, reachable) = stage.frames(audience, &must);
+        let (offered, reachable) = subject.frames(audience, &must);
         if let Some(frame) = reachable.union(&offered).find(|it| !may.contains(it)) {
             return Err(format!("{audience:?} gets the frame {frame:?}"));
         }

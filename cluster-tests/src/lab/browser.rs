@@ -1,4 +1,5 @@
-//! Chromium without a window: with a page that the test serves ([`Browser`]), or with those of an edge ([`browse`]).
+//! Browsers without a window. [`browse`] starts Chromium with a script, [`Browser`] uses it to show a page that the test
+//! serves, and [`Firefox`] is the second engine.
 //!
 //! A page that the test serves reports by fetching `/report?TEXT`; [`Browser::reports`] has the texts in order.
 
@@ -11,7 +12,7 @@ use parking_lot::Mutex;
 
 use super::peer::program;
 use super::process::Process;
-use super::until::{PLAYER, until};
+use super::until::{PLAYER, until, until_some};
 use crate::target::target_dir;
 
 /// Whether an edge has hls.js and mpegts.js for its player page.
@@ -51,11 +52,9 @@ impl Libraries {
 /// A browser with one page. It is closed with this value.
 #[derive(Debug)]
 pub struct Browser {
-    /// The browser's process.
+    /// The script that keeps the page open.
     pub process: Process,
     reports: Arc<Mutex<Vec<String>>>,
-    /// Profile, deleted after the process has ended.
-    _profile: tempfile::TempDir,
 }
 
 impl Browser {
@@ -77,41 +76,51 @@ impl Browser {
                 std::thread::spawn(move || serve(&socket, &page, &kept));
             }
         });
-        let profile = tempfile::tempdir().expect("a folder for the profile");
-        let mut command = program("chromium", "chromium");
-        command
-            .arg(format!("--user-data-dir={}", profile.path().display()))
-            .args([
-                "--headless=new",
-                // Containers have little of /dev/shm.
-                "--disable-dev-shm-usage",
-                "--disable-gpu",
-                "--disable-quic",
-                "--no-first-run",
-                "--disable-background-networking",
-                "--disable-component-update",
-                "--disable-sync",
-                // The hidden pages of the address bar take half of the CPU time of a start.
-                "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup",
-                // It finds no other hosts.
-                "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
-                "--autoplay-policy=no-user-gesture-required",
-            ])
-            .arg(format!("http://{addr}/"));
-        // As root, Chromium refuses to start with its sandbox.
-        if rustix::process::geteuid().is_root() {
-            command.arg("--no-sandbox");
-        }
+        let script = format!(
+            r#"await (await browser.newPage()).goto("http://{addr}/", {{ waitUntil: "commit" }}); await told();"#
+        );
         Self {
-            process: Process::spawn("chromium", &command),
+            process: browse(&script),
             reports,
-            _profile: profile,
         }
     }
 
     /// What the page has reported so far.
     pub fn reports(&self) -> Vec<String> {
         self.reports.lock().clone()
+    }
+}
+
+/// Firefox, which a client drives by WebDriver BiDi. Firefox is closed with this value.
+#[derive(Debug)]
+pub struct Firefox {
+    /// The URL of the WebSocket for BiDi.
+    pub endpoint: String,
+    _process: Process,
+    _profile: tempfile::TempDir,
+}
+
+impl Firefox {
+    /// Starts Firefox with an empty profile that resolves no host names.
+    #[track_caller]
+    pub fn start() -> Self {
+        let profile = tempfile::tempdir().expect("a folder for the profile");
+        let no_other_hosts = r#"user_pref("network.dns.disabled", true);"#;
+        std::fs::write(profile.path().join("user.js"), no_other_hosts).expect("room for a file");
+        let mut firefox = program("firefox-esr", "firefox-esr");
+        firefox.env("HOME", profile.path());
+        firefox.args(["--headless", "--remote-debugging-port", "0", "--profile"]);
+        let process = Process::spawn("firefox", firefox.arg(profile.path()));
+        let endpoint = until_some("Firefox listens", PLAYER * 2, || {
+            let said = process.stderr();
+            let (_, rest) = said.split_once("BiDi listening on ")?;
+            Some(rest.split_once('\n')?.0.to_owned())
+        });
+        Self {
+            endpoint,
+            _process: process,
+            _profile: profile,
+        }
     }
 }
 

@@ -1,11 +1,14 @@
 //! A cluster of real processes.
 
+mod plan;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use tempfile::TempDir;
 
+pub use self::plan::Plan;
 use super::http;
 use super::ports;
 use super::process::{Launch, Process};
@@ -19,6 +22,8 @@ pub struct Cluster {
     pub origins: Vec<Node>,
     /// The edges, `edge-0` first. Every edge has the addresses of all origins.
     pub edges: Vec<Node>,
+    /// A temporary folder. A [`Plan`] puts `origin.toml`, `edge.toml`, `token` and `apps` there.
+    pub folder: TempDir,
 }
 
 /// A process with one role.
@@ -92,7 +97,37 @@ impl Cluster {
                 edge.links() >= known.len()
             });
         }
-        Self { origins, edges }
+        Self::of(origins, edges)
+    }
+
+    /// The cluster of nodes that already run.
+    pub fn of(origins: Vec<Node>, edges: Vec<Node>) -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        Self {
+            origins,
+            edges,
+            folder,
+        }
+    }
+
+    /// Like [`Self::start`], with the texts of `origin.toml` and `edge.toml`. The cluster keeps the folder of these files.
+    #[track_caller]
+    pub fn start_in(
+        folder: TempDir,
+        origins: usize,
+        origin_config: &str,
+        edges: usize,
+        edge_config: &str,
+    ) -> Self {
+        let [origin, edge] =
+            [("origin.toml", origin_config), ("edge.toml", edge_config)].map(|(name, text)| {
+                let path = folder.path().join(name);
+                std::fs::write(&path, text).expect("room for a file");
+                path.display().to_string()
+            });
+        let cluster =
+            Self::start_configured(origins, &["--config", &origin], edges, &["--config", &edge]);
+        Self { folder, ..cluster }
     }
 
     /// Like [`Self::start`], with edges that have [`Settings::LOSSLESS`].
@@ -109,9 +144,8 @@ impl Cluster {
     /// # Panics
     /// The edge does not serve SRT.
     #[track_caller]
-    pub fn srt(&mut self, edge: usize) -> SocketAddr {
-        let Node { id, process, .. } = &mut self.edges[edge];
-        process.listening(id, "srt")
+    pub fn srt(&self, edge: usize) -> SocketAddr {
+        self.edges[edge].listener("srt")
     }
 
     /// The RTMFP address of an edge.
@@ -119,9 +153,8 @@ impl Cluster {
     /// # Panics
     /// The edge has none.
     #[track_caller]
-    pub fn rtmfp(&mut self, edge: usize) -> SocketAddr {
-        let Node { id, process, .. } = &mut self.edges[edge];
-        process.listening(id, "rtmfp")
+    pub fn rtmfp(&self, edge: usize) -> SocketAddr {
+        self.edges[edge].listener("rtmfp")
     }
 
     /// The URL of a stream at an edge, such as `rtmp://…/live/a`.
@@ -303,6 +336,12 @@ impl Node {
     pub fn try_again_as(&self, launch: &Launch) -> Process {
         let again = self.again.as_ref().expect("one that can be started again");
         Process::spawn(&self.id, launch.command().args(&again.args))
+    }
+
+    /// The address of a listener, such as `rtmps` or `admin`.
+    #[track_caller]
+    pub fn listener(&self, what: &str) -> SocketAddr {
+        self.process.listener(&self.id, what)
     }
 
     /// The data folder of an origin.

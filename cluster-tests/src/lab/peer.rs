@@ -100,6 +100,15 @@ pub fn program(name: &str, package: &str) -> Command {
     }
 }
 
+/// An encoder with these arguments, which are separated by spaces.
+pub fn encoder(ffmpeg: Ffmpeg, arguments: &str) -> Process {
+    let mut command = ffmpeg.command();
+    command
+        .args(["-v", "error", "-nostdin"])
+        .args(arguments.split_whitespace());
+    Process::spawn("ffmpeg", &command)
+}
+
 /// Publishes a file in real time, repeatedly, until the process is dropped.
 ///
 /// # Panics

@@ -152,6 +152,15 @@ impl Process {
         })
     }
 
+    /// Like [`Self::listening`], for a process that has already started.
+    #[track_caller]
+    pub fn listener(&self, node: &str, what: &str) -> SocketAddr {
+        let wanted = format!("{} says where {what} of {node} listens", self.name);
+        until_some(&wanted, SOON, || {
+            find_listener(&self.output().stdout.lock(), node, what)
+        })
+    }
+
     /// Waits until `selvage play` reports that it waits for a publisher, so that it misses no frame.
     ///
     /// # Panics

@@ -5,14 +5,13 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
+use super::api::TOKEN;
 use super::browser::Libraries;
 use super::cache::Cache;
 use super::fixture::encoded;
 use super::http::Request;
 use super::peer::Ffmpeg;
 use super::{Cluster, PLAYER, Process, SOON, ports, until};
-
-const TOKEN: &str = "s3cret-of-the-operator";
 
 /// The cluster, the cache and the channel.
 #[derive(Debug)]

@@ -9,13 +9,10 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::encoded;
 use selvage_cluster_tests::lab::live::is_picture;
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 use selvage_cluster_tests::lab::raw::kind;
-use selvage_cluster_tests::lab::{PLAYER, Process, Viewer, until, until_ok};
+use selvage_cluster_tests::lab::{Api, PLAYER, Process, Viewer, until, until_ok};
 use serde_json::Value;
-
-use crate::jobs::stage::encoder;
-use crate::product::site::Api;
 
 /// Ten seconds with 160 × 96 pixels, 25 frames per second and stereo at 44.1 kHz.
 fn show() -> PathBuf {

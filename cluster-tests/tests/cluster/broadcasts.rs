@@ -11,11 +11,10 @@ mod update;
 
 use std::net::SocketAddr;
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, watched};
-use selvage_cluster_tests::lab::{SOON, Viewer, until};
-
-use crate::product::site::{Api, len};
+use selvage_cluster_tests::lab::{Api, SOON, Viewer, until};
 
 const RECORDING: &str = "/recordings/live/choir";
 

@@ -10,10 +10,9 @@ mod urls;
 
 use std::net::SocketAddr;
 
+use selvage_cluster_tests::lab::Api;
 use selvage_cluster_tests::lab::http::{Request, Response};
 use serde_json::Value;
-
-use crate::product::site::Api;
 
 /// The path of an image of 48 x 32 pixels: `png`, `jpeg` or `webp`.
 pub(crate) fn poster_file(kind: &str) -> String {
@@ -41,12 +40,8 @@ pub(crate) fn png_of(bytes: usize) -> Vec<u8> {
 }
 
 fn upload(api: &Api, file: &[u8]) -> Response {
-    let headers = [
-        format!("Authorization: Bearer {}", api.token),
-        "Content-Type: text/html".to_owned(),
-    ];
     let request = Request::new("PUT", "/api/v1/channels/main/poster");
-    request.headers(&headers).body(file).send(api.addr).unwrap()
+    api.send(request.headers(&["Content-Type: text/html"]).body(file))
 }
 
 /// What a browser gets from an edge.

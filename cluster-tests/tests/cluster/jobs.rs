@@ -15,6 +15,5 @@ mod pull;
 mod push;
 mod rtsp;
 mod srt;
-pub(crate) mod stage;
 mod switching;
 mod transcode;

@@ -9,7 +9,7 @@
 mod access;
 mod air;
 mod apps;
-mod architecture;
+
 mod backups;
 mod broadcasts;
 mod channels;

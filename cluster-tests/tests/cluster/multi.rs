@@ -51,13 +51,13 @@ Client.prototype.ask = function () {
 };";
 
 /// One origin and two edges with the application `app`.
-struct Stage {
+struct ScriptedCluster {
     cluster: Cluster,
     _folder: TempDir,
     _settings: Settings,
 }
 
-impl Stage {
+impl ScriptedCluster {
     /// The instances are running when it returns, so a busy machine does not use up a client's time for its setup.
     fn start(instances: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
@@ -65,19 +65,19 @@ impl Stage {
         std::fs::write(folder.path().join("app/main.asc"), SCRIPT).unwrap();
         let apps = format!("[apps]\nevent_time = '60s'\nfolder = {:?}", folder.path());
         let settings = Settings::new(&apps);
-        let stage = Self {
+        let setup = Self {
             cluster: Cluster::start_configured(1, &settings.args(), 2, &[]),
             _folder: folder,
             _settings: settings,
         };
         for instance in instances {
             until("the script rejects a client", PLAYER, || {
-                let mallory = Caller::connect(&stage.url(0, instance), "mallory");
+                let mallory = Caller::connect(&setup.url(0, instance), "mallory");
                 let answer = until_some("an answer", SOON, || mallory.heard().pop());
                 answer.contains("not on the list")
             });
         }
-        stage
+        setup
     }
 
     fn url(&self, edge: usize, instance: &str) -> String {

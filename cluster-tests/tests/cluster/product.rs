@@ -11,4 +11,3 @@ mod console;
 mod disks;
 pub(crate) mod domain;
 pub(crate) mod serve;
-pub(crate) mod site;

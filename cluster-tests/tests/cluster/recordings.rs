@@ -27,7 +27,6 @@ mod sequence;
 mod sessions;
 mod shared_bucket;
 mod tails;
-mod tickets;
 mod transitions;
 mod vod;
 mod vod_files;

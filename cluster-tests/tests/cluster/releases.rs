@@ -3,4 +3,3 @@
 mod examples;
 mod reports;
 mod served;
-mod versions;

@@ -8,4 +8,3 @@ mod introductions;
 mod library;
 mod nat;
 mod paths;
-mod streams;

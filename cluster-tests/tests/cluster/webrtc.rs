@@ -10,12 +10,10 @@ mod refusals;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use selvage_cluster_tests::lab::Process;
 use selvage_cluster_tests::lab::fixture::encoded;
-use selvage_cluster_tests::lab::peer::Ffmpeg;
-
-use crate::jobs::stage::{encoder, with_ffmpeg};
-use crate::product::site::Site;
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
+use selvage_cluster_tests::lab::{Cluster, Process};
 
 /// Each frame shows its number as 13 black or white bars, the lowest bit first.
 const NUMBERS: &str = "nullsrc=s=13x1:r=25,format=gray,geq=lum='255*mod(floor(N/pow(2,X)),2)',scale=208:64:flags=neighbor";
@@ -35,6 +33,8 @@ fn publish_by_rtmp(file: &Path, edge: SocketAddr, name: &str) -> Process {
 }
 
 /// A cluster whose edges have FFmpeg. `tables` follow the table `jobs`.
-fn site(origins: usize, edges: usize, tables: &str) -> Site {
-    Site::start_with(origins, edges, &format!("{}{tables}", with_ffmpeg()))
+fn site(origins: usize, edges: usize, tables: &str) -> Cluster {
+    Cluster::plan(origins, edges)
+        .with(&format!("{}{tables}", with_ffmpeg()))
+        .start()
 }

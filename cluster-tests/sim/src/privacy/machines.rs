@@ -1,4 +1,4 @@
-//! A stage with the tables of a real ledger, and with segments that are only names.
+//! A subject with the tables of a real ledger, and with segments that are only names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use settings::follow::ForGate;
 use settings::rendition;
 use settings::request::{self, Change, NewSecret};
 
-use super::{Act, Audience, FRAME_MS, Frame, KEY_EVERY, Name, RENDITION, Stage};
+use super::{Act, Audience, FRAME_MS, Frame, KEY_EVERY, Name, RENDITION, Subject};
 use crate::Dice;
 
 const GAP_MS: u64 = 300_000;
@@ -367,7 +367,7 @@ fn content(segment: &Segment) -> Content {
     }
 }
 
-impl Stage for Machines {
+impl Subject for Machines {
     const HAS_OUTAGES: bool = true;
 
     fn act(&mut self, act: Act) {

@@ -295,7 +295,7 @@ impl Model {
         Some(frames)
     }
 
-    /// Checks that the stage has continued the broadcast exactly if the model has.
+    /// Checks that the subject has continued the broadcast exactly if the model has.
     pub(super) fn name_on_air(&mut self, name: Name) -> Result<(), String> {
         let index = self.newest.unwrap().show;
         let is_taken = self

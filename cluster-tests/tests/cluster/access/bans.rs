@@ -1,12 +1,12 @@
 //! Kicks and bans of HLS viewers, and `access.refuse`.
 
+use selvage_cluster_tests::lab::api::TOKEN;
 use selvage_cluster_tests::lab::http::{self, Request};
 use selvage_cluster_tests::lab::raw::{Raw, dial_from_elsewhere, until_closed};
-use selvage_cluster_tests::lab::{PLAYER, SOON, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, until};
 use serde_json::Value;
 
-use super::stage::{Edge, Stage, secret};
-use crate::product::site::{Site, TOKEN};
+use super::media_cluster::{Edge, MediaCluster, secret};
 
 const PLAYLIST: &str = "/live/a/live.m3u8";
 
@@ -17,8 +17,8 @@ fn status(edge: &Edge, query: &str) -> u16 {
 }
 
 /// The ID of the HLS viewer with this issued key.
-fn client_with(stage: &Stage, key: &str) -> String {
-    let all: Value = serde_json::from_str(&stage.tell("clients --json")).unwrap();
+fn client_with(setup: &MediaCluster, key: &str) -> String {
+    let all: Value = serde_json::from_str(&setup.tell("clients --json")).unwrap();
     let mut clients = all["clients"].as_array().unwrap().iter();
     let found = clients.find(|it| it["key"] == key && it["protocol"] == "hls");
     found.unwrap_or_else(|| panic!("{all}"))["id"]
@@ -29,15 +29,15 @@ fn client_with(stage: &Stage, key: &str) -> String {
 
 #[test]
 fn a_kicked_hls_viewer_stays_out_for_a_while_and_a_ban_ends_its_neighbours() {
-    let stage = Stage::start("");
-    let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
+    let setup = MediaCluster::start("");
+    let edge = setup.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
     let [amy, bob] = ["amy", "bob"].map(|name| {
-        stage.issue(&edge, name);
+        setup.issue(&edge, name);
         let query = format!("key={}", secret(name));
         until("it plays", PLAYER, || status(&edge, &query) == 200);
         query
     });
-    stage.tell(&format!("kick --client {}", client_with(&stage, "amy")));
+    setup.tell(&format!("kick --client {}", client_with(&setup, "amy")));
     for (path, header) in [
         (format!("{PLAYLIST}?{amy}"), "X-A: b"),
         (format!("{PLAYLIST}?{amy}&x"), "X-A: b"),
@@ -65,10 +65,10 @@ fn a_kicked_hls_viewer_stays_out_for_a_while_and_a_ban_ends_its_neighbours() {
         status(&edge, &amy) == 200
     });
 
-    let mut at_other_edge = Raw::connect(stage.cluster.edges[0].addr, "live").unwrap();
-    stage.tell(&format!(
+    let mut at_other_edge = Raw::connect(setup.cluster.edges[0].addr, "live").unwrap();
+    setup.tell(&format!(
         "kick --client {} --for 1h",
-        client_with(&stage, "amy")
+        client_with(&setup, "amy")
     ));
     until("the ban ends the neighbour", SOON, || {
         status(&edge, &bob) == 403
@@ -78,7 +78,9 @@ fn a_kicked_hls_viewer_stays_out_for_a_while_and_a_ban_ends_its_neighbours() {
 
 #[test]
 fn a_refused_network_reaches_no_route() {
-    let site = Site::start_with(1, 1, "[access]\nrefuse = ['127.0.0.1']");
+    let site = Cluster::plan(1, 1)
+        .with("[access]\nrefuse = ['127.0.0.1']")
+        .start();
     let token = [format!("Authorization: Bearer {TOKEN}")];
     for (method, path) in [
         ("GET", "/selvage/admin/"),

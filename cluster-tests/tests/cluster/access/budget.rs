@@ -1,7 +1,7 @@
 //! The memory budget, in a control group of 512 MB: no route lets viewers take the server off the air.
 
 mod flood;
-mod site;
+mod server;
 
 use std::net::Ipv4Addr;
 
@@ -9,7 +9,7 @@ use selvage_cluster_tests::lab::peer::Nginx;
 use selvage_cluster_tests::lab::{PLAYER, until};
 
 use self::flood::Flood;
-use self::site::{CAP, Site};
+use self::server::{CAP, CappedServer};
 use super::matrix::routes::Route;
 
 /// Addresses of the loopback interface that no server of a test has.
@@ -19,7 +19,7 @@ fn addresses(first: u32, count: u32) -> Vec<Ipv4Addr> {
 }
 
 /// Asks on all routes at once, and keeps the connections.
-fn flood_all(site: &Site, addresses: &[Ipv4Addr], count: usize) -> Flood {
+fn flood_all(site: &CappedServer, addresses: &[Ipv4Addr], count: usize) -> Flood {
     let mut flood = Flood::new();
     for route in Route::all() {
         flood.ask(route, site, addresses, count);
@@ -28,9 +28,9 @@ fn flood_all(site: &Site, addresses: &[Ipv4Addr], count: usize) -> Flood {
 }
 
 /// Adds a push of `live/a`, and waits until its destination has the stream.
-fn push(site: &Site, destination: &Nginx, name: &str) {
+fn push(site: &CappedServer, destination: &Nginx, name: &str) {
     let url = format!("rtmp://{}/live/{name}", destination.addr);
-    site.api.must(&format!(
+    site.server.api.must(&format!(
         r#"POST /jobs {{"kind":"push","name":"{name}","streams":"live/a","url":"{url}"}}"#
     ));
     let publish = format!("publish: name='{name}'");
@@ -51,7 +51,7 @@ mod needs_system {
 
     #[test]
     fn no_route_lets_one_address_disturb_the_others() {
-        let (began, mut site) = (std::time::Instant::now(), Site::start());
+        let (began, mut site) = (std::time::Instant::now(), CappedServer::start());
         assert_eq!(site.memory("limit"), CAP);
         for (number, route) in (0..).zip(Route::all()) {
             let mut flood = Flood::new();
@@ -84,7 +84,7 @@ mod needs_system {
             site.memory("measured") < CAP / 2
         });
         let (log, minutes) = (
-            site.server.stderr().len() as u64,
+            site.server.process.stderr().len() as u64,
             began.elapsed().as_secs() / 60 + 1,
         );
         assert!(log < minutes << 20, "the log has {log} bytes");
@@ -92,7 +92,7 @@ mod needs_system {
 
     #[test]
     fn an_address_with_its_share_is_told_to_retry_and_loses_what_it_does_not_read() {
-        let mut site = Site::start();
+        let mut site = CappedServer::start();
         let mut reading = Raw::connect(site.rtmp, "live").unwrap();
         let stream = reading.create_stream().unwrap();
         reading.play(stream, "a").unwrap();
@@ -118,7 +118,7 @@ mod needs_system {
             encoder.publish(stream, "new?key=k").unwrap(),
             "NetStream.Publish.Start"
         );
-        site.api.until("/problems", |all| {
+        site.server.api.until("/problems", |all| {
             let text = all.to_string();
             text.contains("memory_short") && text.contains("Clients at 127.0.0.1 held")
         });
@@ -139,7 +139,7 @@ mod needs_system {
 
     #[test]
     fn invented_rooms_of_a_large_script_do_not_exhaust_the_server() {
-        let mut site = Site::start();
+        let mut site = CappedServer::start();
         let enter = |number| Raw::connect(site.rtmp, &format!("large/room{number}"));
         let entered = std::thread::scope(|scope| {
             let clients: Vec<_> = (0..200)
@@ -176,7 +176,7 @@ mod needs_system {
 
     #[test]
     fn two_thousand_hls_viewers_at_one_address_all_play() {
-        let mut site = Site::start();
+        let mut site = CappedServer::start();
         let mut viewers: Vec<_> = (0..2000)
             .map(|_| BufReader::new(dial(site.rtmp).unwrap()))
             .collect();
@@ -202,6 +202,7 @@ mod needs_system {
         site.is_on_air("2,000 viewers");
         assert!(
             !site
+                .server
                 .api
                 .must("GET /problems")
                 .to_string()
@@ -221,13 +222,15 @@ mod timed {
 
     #[test]
     fn the_operator_is_served_at_once_during_floods_from_one_address_and_from_a_thousand() {
-        let (mut site, destination) =
-            (Site::start(), Nginx::start("application live { live on; }"));
+        let (mut site, destination) = (
+            CappedServer::start(),
+            Nginx::start("application live { live on; }"),
+        );
         for (name, addresses) in [("one", addresses(0, 1)), ("thousand", addresses(1, 1000))] {
             let mut flood = flood_all(&site, &addresses, 8);
             flood.ask(Route::Objects(Carrier::Rtmp), &site, &addresses, 100);
             let (limit, began) = (Duration::from_secs(2), Instant::now());
-            assert!(site.tell("streams").contains("live/a"));
+            assert!(site.server.tell("streams").contains("live/a"));
             tier::within("an admin command", limit, began.elapsed());
             let began = Instant::now();
             push(&site, &destination, name);
@@ -241,7 +244,7 @@ mod timed {
             site.is_on_air(name);
             println!(
                 "{name}: the peak is {} MiB",
-                site.server.peak_resident() >> 20
+                site.server.process.peak_resident() >> 20
             );
         }
     }

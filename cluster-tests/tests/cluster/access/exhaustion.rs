@@ -9,20 +9,20 @@ use selvage_cluster_tests::lab::process::allow_many_files;
 use selvage_cluster_tests::lab::raw::{Raw, dial, header, kind};
 use selvage_cluster_tests::lab::{PLAYER, Viewer, until};
 
-use super::stage::{Edge, Stage};
+use super::media_cluster::{Edge, MediaCluster};
 
 /// The memory that the edge may ever have had. It is half of what a small container has.
 const PEAK_MAX: u64 = 256 << 20;
 
 /// Does something to an edge while a viewer watches there. Returns the result.
-fn beside_a_viewer<T>(act: impl FnOnce(&Stage, &Edge) -> T) -> T {
-    let mut stage = Stage::start("");
-    let edge = stage.edge(1, "shards = 2");
+fn beside_a_viewer<T>(act: impl FnOnce(&MediaCluster, &Edge) -> T) -> T {
+    let mut setup = MediaCluster::start("");
+    let edge = setup.edge(1, "shards = 2");
     let viewer = Viewer::play(edge.node.addr, "live", "a");
-    let result = act(&stage, &edge);
+    let result = act(&setup, &edge);
     let seen = viewer.count();
     until("the viewer goes on", PLAYER, || viewer.count() > seen + 20);
-    assert!(viewer.ended().is_none() && stage.publisher.ended().is_none());
+    assert!(viewer.ended().is_none() && setup.publisher.ended().is_none());
     let peak = edge.node.process.peak_resident();
     assert!(peak < PEAK_MAX, "the edge had {} MB", peak >> 20);
     result
@@ -115,10 +115,10 @@ fn makes_room(edge: &Edge, waiting: &mut [TcpStream]) {
 
 #[test]
 fn requests_for_absent_streams_make_room_for_newer_ones() {
-    beside_a_viewer(|stage, edge| {
+    beside_a_viewer(|setup, edge| {
         let mut waiting = ask_for_absent_streams(edge);
         makes_room(edge, &mut waiting);
-        let segment = Request::new("GET", &stage.newest("/live/a/live.m3u8"));
+        let segment = Request::new("GET", &setup.newest("/live/a/live.m3u8"));
         assert_eq!(segment.send(edge.node.addr).unwrap().status, 200);
     });
 }

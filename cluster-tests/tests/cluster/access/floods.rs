@@ -6,7 +6,7 @@ use selvage_cluster_tests::lab::http::{self, Request};
 use selvage_cluster_tests::lab::raw::dial;
 use selvage_cluster_tests::lab::{PLAYER, SOON, until};
 
-use super::stage::{Edge, Stage, secret};
+use super::media_cluster::{Edge, MediaCluster, secret};
 
 /// Sends requests over one connection, in which `N` is replaced by their number, and checks their status.
 fn flood(edge: SocketAddr, (path, header): (&str, &str), count: usize, status: u16) {
@@ -45,8 +45,8 @@ fn assert_viewers(edge: &Edge, count: usize) {
 
 #[test]
 fn what_the_decision_does_not_depend_on_makes_no_viewer() {
-    let stage = Stage::start("");
-    let open = stage.edge(1, "");
+    let setup = MediaCluster::start("");
+    let open = setup.edge(1, "");
     let addr = open.node.addr;
     flood(
         addr,
@@ -69,8 +69,8 @@ fn what_the_decision_does_not_depend_on_makes_no_viewer() {
     flood(addr, varied, 2_000, 200);
     assert_viewers(&open, 1);
 
-    let keyed = stage.edge(2, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
-    stage.issue(&keyed, "amy");
+    let keyed = setup.edge(2, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
+    setup.issue(&keyed, "amy");
     for key in ["other".to_owned(), secret("amy")] {
         for (more, header) in [
             ("N", "X-A: b"),
@@ -90,8 +90,8 @@ fn what_the_decision_does_not_depend_on_makes_no_viewer() {
 
 #[test]
 fn refusals_fill_a_bounded_part_of_the_log_and_the_rest_is_counted() {
-    let stage = Stage::start("");
-    let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
+    let setup = MediaCluster::start("");
+    let edge = setup.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
     flood(
         edge.node.addr,
         ("/live/a/index.m3u8?N", "X-A: b"),

@@ -5,11 +5,12 @@ pub(super) mod routes;
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use selvage_cluster_tests::lab::access::{token, webhook};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
 
 use self::routes::{Carrier, Route, Session, Visitor};
-use super::stage::{Edge, Stage, secret, token, webhook};
+use super::media_cluster::{Edge, MediaCluster, secret};
 
 /// Declares the mechanisms and their tests together, so that none is left out.
 macro_rules! mechanisms {
@@ -211,46 +212,46 @@ impl Column {
         });
     }
 
-    fn allows(&self, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Vec<Session> {
+    fn allows(&self, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> Vec<Session> {
         self.each(|_, route| match is_closed(route, self.mechanism) {
             true => {
-                refuse(route, stage, edge, visitor);
+                refuse(route, setup, edge, visitor);
                 Session::Requests
             }
-            false => allow(route, stage, edge, visitor),
+            false => allow(route, setup, edge, visitor),
         })
     }
 
-    fn refuses(&self, stage: &Stage, edge: &Edge, visitor: &Visitor) {
-        self.each(|_, route| refuse(route, stage, edge, visitor));
+    fn refuses(&self, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) {
+        self.each(|_, route| refuse(route, setup, edge, visitor));
     }
 
     /// Running sessions end after `end`, and new ones are refused.
-    fn ends(&self, stage: &Stage, edge: &Edge, visitor: &Visitor, end: impl FnOnce()) {
-        let sessions = self.allows(stage, edge, visitor);
+    fn ends(&self, setup: &MediaCluster, edge: &Edge, visitor: &Visitor, end: impl FnOnce()) {
+        let sessions = self.allows(setup, edge, visitor);
         end();
         for (route, session) in self.routes.iter().zip(sessions) {
-            session.until_ended(*route, || route.open(stage, edge, visitor).is_err());
+            session.until_ended(*route, || route.open(setup, edge, visitor).is_err());
         }
-        self.refuses(stage, edge, visitor);
+        self.refuses(setup, edge, visitor);
     }
 
     /// Only the first visitor is allowed.
-    fn tells_apart(&self, stage: &Stage, settings: &str, right: &Visitor, wrong: &Visitor) {
-        let edge = stage.edge(1, settings);
+    fn tells_apart(&self, setup: &MediaCluster, settings: &str, right: &Visitor, wrong: &Visitor) {
+        let edge = setup.edge(1, settings);
         // While the sessions of the right one last, so that nobody rides on them.
-        let _sessions = self.allows(stage, &edge, right);
-        self.refuses(stage, &edge, wrong);
+        let _sessions = self.allows(setup, &edge, right);
+        self.refuses(setup, &edge, wrong);
         if !matches!(self.mechanism, Mechanism::WebOrigin) {
-            self.refuses(stage, &edge, &Visitor::default());
+            self.refuses(setup, &edge, &Visitor::default());
         }
     }
 }
 
 /// Opens a route. A slow machine may need another try, but a refusal by the gate fails the test.
-fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session {
+fn allow(route: Route, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> Session {
     until_costly(&format!("{route:?} delivers"), PLAYER, || {
-        let opened = route.open(stage, edge, visitor);
+        let opened = route.open(setup, edge, visitor);
         // The console shows nothing until the edge knows which applications have scripts.
         let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
         let early = [
@@ -269,8 +270,8 @@ fn allow(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> Session
 }
 
 /// Returns what the client is told.
-fn refuse(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> String {
-    let Err(why) = route.open(stage, edge, visitor) else {
+fn refuse(route: Route, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> String {
+    let Err(why) = route.open(setup, edge, visitor) else {
         panic!("{route:?} allows {visitor:?}");
     };
     let words = [
@@ -295,7 +296,7 @@ fn refuse(route: Route, stage: &Stage, edge: &Edge, visitor: &Visitor) -> String
 fn key(column: &Column) {
     let (right, wrong) = (Visitor::with("key=right"), Visitor::with("key=wrong"));
     column.tells_apart(
-        &Stage::with_channels(""),
+        &MediaCluster::with_channels(""),
         &rule(&format!("{ALL}\nkey = 'right'")),
         &right,
         &wrong,
@@ -309,7 +310,7 @@ fn password(column: &Column) {
     });
     let settings =
         rule("may = ['publish', 'play', 'read', 'write']\nuser = 'amy'\npassword = 'right'");
-    column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
+    column.tells_apart(&MediaCluster::with_channels(""), &settings, &right, &wrong);
 }
 
 fn signed_token(column: &Column) {
@@ -321,30 +322,30 @@ fn signed_token(column: &Column) {
     .map(|claims| Visitor::with(format!("token={}", token(&format!("{{{may},{claims}}}")))));
     let about = ALL.replace("may", "about");
     let settings = format!("[access.tokens]\n{about}\nkey_file = 'FOLDER/tokens.key'");
-    column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
+    column.tells_apart(&MediaCluster::with_channels(""), &settings, &right, &wrong);
 }
 
 #[test]
 fn the_log_says_why_a_token_opens_no_shared_object() {
-    let stage = Stage::start("");
-    let edge = stage.edge(
+    let setup = MediaCluster::start("");
+    let edge = setup.edge(
         1,
         "[access.tokens]\nabout = ['read']\nkey_file = 'FOLDER/tokens.key'",
     );
     let expired = token(r#"{"may":["read"],"on":["live"],"exp":1000}"#);
     for (token, why) in [(&*expired, "has expired"), ("page", "is no JSON Web Token")] {
         let visitor = Visitor::with(format!("token={token}"));
-        refuse(Route::Objects(Carrier::Rtmp), &stage, &edge, &visitor);
+        refuse(Route::Objects(Carrier::Rtmp), &setup, &edge, &visitor);
         until(why, PLAYER, || edge.node.process.stderr().contains(why));
     }
 }
 
 fn network(column: &Column) {
-    let (stage, from) = (Stage::with_channels(""), |network| {
+    let (setup, from) = (MediaCluster::with_channels(""), |network| {
         rule(&format!("{ALL}\nfrom = ['{network}']"))
     });
-    let edge = stage.edge(1, &from("127.0.0.0/8"));
-    column.ends(&stage, &edge, &Visitor::default(), || {
+    let edge = setup.edge(1, &from("127.0.0.0/8"));
+    column.ends(&setup, &edge, &Visitor::default(), || {
         edge.replace(&from("10.0.0.0/8"));
     });
 }
@@ -355,7 +356,7 @@ fn web_origin(column: &Column) {
         ..Visitor::default()
     });
     let settings = rule(&format!("{ALL}\npage = ['https://www.example.com']"));
-    column.tells_apart(&Stage::with_channels(""), &settings, &right, &wrong);
+    column.tells_apart(&MediaCluster::with_channels(""), &settings, &right, &wrong);
 }
 
 fn authorization_webhook(column: &Column) {
@@ -365,7 +366,7 @@ fn authorization_webhook(column: &Column) {
     );
     let (right, wrong) = (Visitor::with("pass=right"), Visitor::with("pass=wrong"));
     column.tells_apart(
-        &Stage::with_channels(""),
+        &MediaCluster::with_channels(""),
         &format!("{ANY_GUESSES}[access.ask]\n{ask}"),
         &right,
         &wrong,
@@ -373,15 +374,15 @@ fn authorization_webhook(column: &Column) {
 }
 
 fn script(column: &Column) {
-    let stage = Stage::with_channels(
+    let setup = MediaCluster::with_channels(
         "application.onConnect = function (client) { return client.uri.indexOf('ok=1') > 0; };",
     );
-    column.tells_apart(&stage, "", &Visitor::with("ok=1"), &Visitor::with("ok=0"));
+    column.tells_apart(&setup, "", &Visitor::with("ok=1"), &Visitor::with("ok=0"));
 }
 
 #[test]
 fn on_publish_decides_about_the_publishers_of_every_protocol() {
-    let stage = Stage::start(
+    let setup = MediaCluster::start(
         "var last;
         application.onPublish = function (client, stream) {
             last = { client: client, name: stream.name };
@@ -394,16 +395,16 @@ fn on_publish_decides_about_the_publishers_of_every_protocol() {
         };
         application.onUnpublish = function (client) { trace('ended ' + client.protocol); };",
     );
-    let edge = stage.edge(1, "access.open = true\naccess.http_without_script = ['*']");
+    let edge = setup.edge(1, "access.open = true\naccess.http_without_script = ['*']");
     let until_logged = |line: &str, times: usize| {
         until_costly(line, PLAYER, || {
-            (stage.tell("app log").matches(line).count() == times).then_some(())
+            (setup.tell("app log").matches(line).count() == times).then_some(())
         });
     };
     until_logged("began rtmp a", 1);
     for (route, protocol) in [(Route::SrtPublish, "srt"), (Route::Whip, "webrtc")] {
         for (times, app) in [(1, "live?end=client"), (2, "live?end=stream")] {
-            let session = allow(route, &stage, &edge, &Visitor::default());
+            let session = allow(route, &setup, &edge, &Visitor::default());
             until_logged(&format!("began {protocol} own-"), times);
             let _trigger = Raw::connect(edge.node.addr, app).unwrap();
             session.until_ended(route, || false);
@@ -413,32 +414,32 @@ fn on_publish_decides_about_the_publishers_of_every_protocol() {
 }
 
 fn ban(column: &Column) {
-    let stage = Stage::with_channels("");
-    let edge = stage.edge(1, &rule(ALL));
-    column.ends(&stage, &edge, &Visitor::default(), || {
-        drop(stage.tell("kick 127.0.0.1 --for 1h"));
+    let setup = MediaCluster::with_channels("");
+    let edge = setup.edge(1, &rule(ALL));
+    column.ends(&setup, &edge, &Visitor::default(), || {
+        drop(setup.tell("kick 127.0.0.1 --for 1h"));
     });
 }
 
 /// The publisher is at another edge than the other sessions of its address.
 fn ban_of_a_publisher(column: &Column) {
-    let stage = Stage::with_channels("");
-    let edge = stage.edge(1, &rule(ALL));
-    column.ends(&stage, &edge, &Visitor::default(), || {
-        let mut publisher = Raw::connect(stage.cluster.edges[0].addr, "live").unwrap();
+    let setup = MediaCluster::with_channels("");
+    let edge = setup.edge(1, &rule(ALL));
+    column.ends(&setup, &edge, &Visitor::default(), || {
+        let mut publisher = Raw::connect(setup.cluster.edges[0].addr, "live").unwrap();
         let stream = publisher.create_stream().unwrap();
         publisher.publish(stream, "banned").unwrap();
-        stage.tell("kick live/banned --for 1h");
+        setup.tell("kick live/banned --for 1h");
     });
 }
 
 /// Ends the sessions of an issued key with a command.
 fn ends_with(column: &Column, command: &str) {
-    let stage = Stage::with_channels("");
-    let edge = stage.edge(1, &rule(&format!("{ALL}\nkey = 'other'")));
-    stage.issue(&edge, "amy");
+    let setup = MediaCluster::with_channels("");
+    let edge = setup.edge(1, &rule(&format!("{ALL}\nkey = 'other'")));
+    setup.issue(&edge, "amy");
     let visitor = Visitor::with(format!("key={}", secret("amy")));
-    column.ends(&stage, &edge, &visitor, || drop(stage.tell(command)));
+    column.ends(&setup, &edge, &visitor, || drop(setup.tell(command)));
 }
 
 fn revocation(column: &Column) {
@@ -452,27 +453,27 @@ fn expiry(column: &Column) {
 
 /// The rule would let everybody in.
 fn share_link(column: &Column) {
-    let stage = Stage::with_channels("");
-    let edge = stage.edge(1, &rule(ALL));
+    let setup = MediaCluster::with_channels("");
+    let edge = setup.edge(1, &rule(ALL));
     let tell_both = |command: &str| {
         ["a", "rec"].map(|name| {
-            let said = stage.tell(&format!("channel {command} {name} --json"));
+            let said = setup.tell(&format!("channel {command} {name} --json"));
             serde_json::from_str::<serde_json::Value>(&said).unwrap()
         })
     };
-    column.ends(&stage, &edge, &Visitor::default(), || {
+    column.ends(&setup, &edge, &Visitor::default(), || {
         drop(tell_both("set --private"));
     });
     let links = tell_both("link new");
     let [live, recorded] = links.each_ref().map(|it| it["key"].as_str().unwrap());
     let invited = Visitor::with(format!("key={live}&key={recorded}"));
-    column.ends(&stage, &edge, &invited, || {
+    column.ends(&setup, &edge, &invited, || {
         // Checked while the link's sessions are open, to show that other visitors cannot use them.
         for query in ["", "key=wrong"] {
-            column.refuses(&stage, &edge, &Visitor::with(query));
+            column.refuses(&setup, &edge, &Visitor::with(query));
         }
         for (name, link) in ["a", "rec"].into_iter().zip(&links) {
-            stage.tell(&format!(
+            setup.tell(&format!(
                 "channel link revoke {name} {}",
                 link["id"].as_str().unwrap()
             ));
@@ -482,12 +483,12 @@ fn share_link(column: &Column) {
 
 /// An access rule allows everything, so only the private channels refuse.
 fn member_token(column: &Column) {
-    let stage = Stage::with_channels("");
+    let setup = MediaCluster::with_channels("");
     let tokens = "[access.tokens]\nabout = ['play']\nkey_file = 'FOLDER/tokens.key'";
-    let edge = stage.edge(1, &(rule(ALL) + tokens));
+    let edge = setup.edge(1, &(rule(ALL) + tokens));
     let set = |flags: &str| {
         for name in ["a", "rec"] {
-            stage.tell(&format!("channel set {name} {flags}"));
+            setup.tell(&format!("channel set {name} {flags}"));
         }
     };
     let [member, other] = [r#"["live/a","live/rec"]"#, r#"["live/other"]"#].map(|on| {
@@ -495,23 +496,23 @@ fn member_token(column: &Column) {
         Visitor::with(format!("token={}", token(&claims)))
     });
     set("--private --admit-tokens");
-    column.ends(&stage, &edge, &member, || {
-        column.refuses(&stage, &edge, &other);
-        column.refuses(&stage, &edge, &Visitor::default());
+    column.ends(&setup, &edge, &member, || {
+        column.refuses(&setup, &edge, &other);
+        column.refuses(&setup, &edge, &Visitor::default());
         set("--no-admit-tokens");
     });
 }
 
 fn quota(column: &Column) {
-    let stage = Stage::with_channels("");
+    let setup = MediaCluster::with_channels("");
     let keys = (0..column.routes.len())
         .map(|index| format!("[[access.allow]]\n{ALL}\nat_once = 1\nkey = 'k{index}'\n"));
     let settings = format!("publish.timeout = '60s'\n{}", keys.collect::<String>());
-    let (here, there) = (stage.edge(1, &settings), stage.edge(2, &settings));
+    let (here, there) = (setup.edge(1, &settings), setup.edge(2, &settings));
     column.each(|index, route| {
         let visitor = Visitor::with(format!("key=k{index}"));
-        let holder = allow(Route::Play(Carrier::Rtmp), &stage, &there, &visitor).keep_reading();
-        let why = refuse(route, &stage, &here, &visitor);
+        let holder = allow(Route::Play(Carrier::Rtmp), &setup, &there, &visitor).keep_reading();
+        let why = refuse(route, &setup, &here, &visitor);
         assert!(
             why.contains("streams already")
                 || why.contains("count in time")
@@ -520,13 +521,13 @@ fn quota(column: &Column) {
         );
         holder.abort();
         until_costly("the slot is free", PLAYER, || {
-            route.open(&stage, &here, &visitor).ok()
+            route.open(&setup, &here, &visitor).ok()
         });
     });
 }
 
 fn guessing(column: &Column) {
-    let stage = Stage::with_channels("");
+    let setup = MediaCluster::with_channels("");
     let rules = ["first", "second"].map(|key| format!("[[access.allow]]\n{ALL}\nkey = '{key}'\n"));
     let settings = format!(
         "shards = 1\nlimits.guesses_per_second = 1\n{}",
@@ -534,18 +535,18 @@ fn guessing(column: &Column) {
     );
     column.in_turns(|index, route| {
         // An edge of its own shows that the guesses of this route count, and that they limit it.
-        let edge = stage.edge(1 + index, &settings);
-        drop(allow(route, &stage, &edge, &Visitor::with("key=first")));
+        let edge = setup.edge(1 + index, &settings);
+        drop(allow(route, &setup, &edge, &Visitor::with("key=first")));
         let mut round = 0;
         let why = until_costly("the right key is not compared", PLAYER, || {
             round += 1;
             let wrong: String = (0..30)
                 .map(|number| format!("key={round}-{number}&"))
                 .collect();
-            refuse(route, &stage, &edge, &Visitor::with(wrong));
+            refuse(route, &setup, &edge, &Visitor::with(wrong));
             route
                 .open(
-                    &stage,
+                    &setup,
                     &edge,
                     &Visitor::with(format!("key=second&round={round}")),
                 )

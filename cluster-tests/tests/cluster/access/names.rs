@@ -3,11 +3,10 @@
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::live::{Live, Pace, Viewer};
 use selvage_cluster_tests::lab::raw::{Raw, dial};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, http, ports, until};
-
-use crate::product::site::{Plan, len};
 
 /// The URL of a webhook that refuses the name `paid`, and allows all others.
 fn webhook() -> String {
@@ -41,9 +40,10 @@ fn a_region_does_not_pull_a_refused_stream_under_another_name() {
          [[pull]]\nname = 'main'\nstreams = 'live/*'\non_demand = true\nurl = 'rtmp://{source}/{{stream}}'",
         webhook()
     );
-    let mut plan = Plan::of(1, 1).with(&tables);
-    plan.edge_keys = "limits.guesses_per_second = 0\n".to_owned();
-    let region = plan.start();
+    let region = Cluster::plan(1, 1)
+        .with(&tables)
+        .edge_keys("limits.guesses_per_second = 0\n")
+        .start();
     let edge = region.public(0);
     for name in [
         "paid",
@@ -84,6 +84,8 @@ fn a_region_does_not_pull_a_refused_stream_under_another_name() {
     until("the allowed stream is pulled", PLAYER, || {
         viewer.count() > 5
     });
-    let jobs = region.origins[0].until("/jobs", |it| len(&it["rules"][0]["jobs"]) > 0);
+    let jobs = region.origins[0]
+        .api()
+        .until("/jobs", |it| len(&it["rules"][0]["jobs"]) > 0);
     assert_eq!(len(&jobs["rules"][0]["jobs"]), 1, "{jobs}");
 }

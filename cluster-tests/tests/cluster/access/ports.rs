@@ -5,27 +5,26 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
+use selvage_cluster_tests::lab::api::{READ_TOKEN, TOKEN};
 use selvage_cluster_tests::lab::http::{self, Request};
 use selvage_cluster_tests::lab::raw::dial;
-use selvage_cluster_tests::lab::{Process, SOON, Settings, until};
-
-use crate::product::site::{Plan, READ_TOKEN, Site, TOKEN};
+use selvage_cluster_tests::lab::{Cluster, SOON, until};
 
 /// The connections of the admin port, and of the port for probes.
 const SLOTS: usize = 64;
 
 #[test]
 fn a_missing_or_doubled_host_is_refused_at_every_port() {
-    let site = Site::start(1, 1);
-    let (origin, edge) = (&site.cluster.origins[0], &site.cluster.edges[0]);
+    let site = Cluster::plan(1, 1).start();
+    let (origin, edge) = (&site.origins[0], &site.edges[0]);
     for (port, path, usual) in [
         (edge.addr, "/selvage/player.js", 200),
         // The direct path answers files of HLS.
         (edge.addr, "/live/a/none.m4s", 404),
         (edge.http, "/livez", 200),
         (origin.http, "/livez", 200),
-        (site.edges[0].addr, "/", 200),
-        (site.origins[0].addr, "/", 200),
+        (site.edges[0].api().addr, "/", 200),
+        (site.origins[0].api().addr, "/", 200),
     ] {
         for (version, hosts, status) in [
             ("1.1", "Host: a\r\n", usual),
@@ -51,9 +50,10 @@ fn a_missing_or_doubled_host_is_refused_at_every_port() {
 
 #[test]
 fn a_proxy_does_not_bring_the_admin_token_from_plain_http() {
-    let mut plan = Plan::of(1, 1).with("require_tls = true");
-    plan.edge_keys = "listen.trusted_proxies = ['127.0.0.1']\n".to_owned();
-    let site = plan.start();
+    let site = Cluster::plan(1, 1)
+        .with("require_tls = true")
+        .edge_keys("listen.trusted_proxies = ['127.0.0.1']\n")
+        .start();
     let (client, token) = (
         "X-Forwarded-For: 192.0.2.7",
         format!("Authorization: Bearer {TOKEN}"),
@@ -70,23 +70,6 @@ fn a_proxy_does_not_bring_the_admin_token_from_plain_http() {
         let request = Request::new("GET", "/selvage/admin/api/v1/role").headers(headers);
         let response = request.headers(&[&token]).send(site.public(0)).unwrap();
         assert_eq!(response.status, status, "{headers:?}");
-    }
-}
-
-#[test]
-fn a_short_admin_token_gets_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("token");
-    let settings = Settings::new(&format!(
-        "admin.token_file = {file:?}\ndata = {:?}",
-        folder.path()
-    ));
-    for (token, is_short) in [("s3same", true), (TOKEN, false)] {
-        std::fs::write(&file, token).unwrap();
-        let args = [&["serve", "--check"][..], &settings.args()].concat();
-        let said = Process::selvage("check", args).wait(SOON).stderr;
-        assert_eq!(said.contains("fewer than 16"), is_short, "{said}");
-        assert!(!said.contains(token), "{said}");
     }
 }
 
@@ -139,8 +122,8 @@ mod timed {
 
     #[test]
     fn followers_and_strangers_leave_room_for_the_administrator_and_for_probes() {
-        let site = Site::start(1, 1);
-        let api = &site.origins[0];
+        let site = Cluster::plan(1, 1).start();
+        let api = &site.origins[0].api();
         let followers: Vec<_> = (0..SLOTS).map(|_| follow(api.addr, READ_TOKEN)).collect();
         in_time("a command beside followers", || api.must("GET /keys"));
         in_time("the administrator's follower", || follow(api.addr, TOKEN));
@@ -150,7 +133,7 @@ mod timed {
         while_busy(api.addr, &guess, || {
             in_time("a command beside guessers", || api.must("GET /keys"));
         });
-        let probes = site.cluster.edges[0].http;
+        let probes = site.edges[0].http;
         while_busy(probes, &Request::new("GET", "/livez"), || {
             assert_eq!(
                 in_time("a probe", || http::get(probes, "/livez"))

@@ -2,12 +2,12 @@
 
 use std::net::SocketAddr;
 
-use selvage_cluster_tests::lab::bridge;
+use selvage_cluster_tests::lab::access::token;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::raw::{Raw, dial};
-use selvage_cluster_tests::lab::{Cluster, SOON, Settings, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, Settings, bridge, until};
 
-use super::stage::{Stage, secret, token};
+use super::media_cluster::{MediaCluster, secret};
 
 const STARTED: &str = "NetStream.Publish.Start";
 const REFUSED: &str = "NetStream.Publish.BadName";
@@ -72,10 +72,10 @@ fn clients_on_this_machine_need_a_key_if_the_loopback_is_not_trusted() {
 
 #[test]
 fn a_trusted_proxy_names_the_client_for_rules_and_limits() {
-    let stage = Stage::start("");
+    let setup = MediaCluster::start("");
     let settings = "listen.trusted_proxies = ['127.0.0.0/8']\nlimits.connections_per_address = 2\n\
                     [[access.allow]]\nmay = ['play']\nfrom = ['192.0.2.0/24']";
-    let edge = stage.edge(1, settings);
+    let edge = setup.edge(1, settings);
     let watch = |chain: &str| {
         let request =
             Request::new("GET", "/live/a.flv").headers(&[format!("X-Forwarded-For: {chain}")]);
@@ -104,12 +104,12 @@ fn a_trusted_proxy_names_the_client_for_rules_and_limits() {
 
 #[test]
 fn only_open_streams_are_for_shared_caches_and_all_web_origins() {
-    let stage = Stage::start("");
+    let setup = MediaCluster::start("");
     let rules = "http.pages = ['https://intranet.example']\n\
                  [[access.allow]]\nmay = ['play']\non = 'vod'\n\
                  [[access.allow]]\nmay = ['play']\non = 'live'\nkey = 'k'\n\
                  [access.tokens]\nabout = ['play']\nkey_file = 'FOLDER/tokens.key'\n";
-    let edge = stage.edge(1, rules);
+    let edge = setup.edge(1, rules);
     let get = |path: &str, headers: &[&str]| {
         Request::new("GET", path)
             .headers(headers)
@@ -133,7 +133,7 @@ fn only_open_streams_are_for_shared_caches_and_all_web_origins() {
     let all = Some("*".to_owned());
     let protected = || {
         let segments =
-            ["/live/a/live.m3u8", "/recordings/live/rec/index.m3u8"].map(|list| stage.newest(list));
+            ["/live/a/live.m3u8", "/recordings/live/rec/index.m3u8"].map(|list| setup.newest(list));
         let others = [
             "/live/a/index.m3u8",
             "/recordings/live/rec/index.m3u8",
@@ -327,9 +327,9 @@ mod needs_system {
 
     #[test]
     fn the_cache_of_nginx_keeps_open_segments_and_no_protected_ones() {
-        let (stage, folder) = (Stage::start(""), tempfile::tempdir().unwrap());
-        let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\non = 'vod'");
-        stage.issue(&edge, "amy");
+        let (setup, folder) = (MediaCluster::start(""), tempfile::tempdir().unwrap());
+        let edge = setup.edge(1, "[[access.allow]]\nmay = ['play']\non = 'vod'");
+        setup.issue(&edge, "amy");
         let cache = ports::free(1)[0];
         let location = "proxy_cache all; add_header X-Cache $upstream_cache_status;";
         let _nginx = nginx(folder.path(), cache, edge.node.addr, location);
@@ -341,15 +341,15 @@ mod needs_system {
                 response.header("x-cache").unwrap_or("-")
             )
         };
-        let open = stage.newest("/recordings/vod/film/index.m3u8");
+        let open = setup.newest("/recordings/vod/film/index.m3u8");
         assert_eq!([get(&open), get(&open)], ["200 MISS", "200 HIT"]);
         let protected = format!(
             "{}?key={}",
-            stage.newest("/live/a/live.m3u8"),
+            setup.newest("/live/a/live.m3u8"),
             secret("amy")
         );
         assert_eq!([get(&protected), get(&protected)], ["200 MISS", "200 MISS"]);
-        stage.tell("key revoke amy");
+        setup.tell("key revoke amy");
         until("the revoked key is refused", SOON, || {
             get(&protected) == "403 -"
         });

@@ -5,14 +5,14 @@ use std::net::{SocketAddr, TcpStream};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::http::{self, Request};
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::raw::{Raw, dial, until_closed};
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, Viewer, bridge, ports, until};
+use selvage_cluster_tests::lab::{
+    Cluster, Live, PLAYER, Pace, Process, Viewer, bridge, ports, until,
+};
 
-use crate::jobs::stage::encoder;
-use crate::product::site::{Plan, Site};
 use crate::srt::caller::Caller;
 use crate::webrtc::caller::post;
 
@@ -20,7 +20,7 @@ const CONNECTIONS: usize = 12;
 
 /// An edge with the stream `live/a`, whose viewers have all of its connections.
 struct Full {
-    site: Site,
+    site: Cluster,
     edge: SocketAddr,
     viewers: Vec<Viewer>,
     _streams: Vec<TcpStream>,
@@ -33,11 +33,7 @@ impl Full {
             "limits.connections = {CONNECTIONS}\nlimits.connect_time = '1h'\nlisten.rtmps = '{any}'\nlisten.rtmfp = '{any}'\ntls.self_signed = true\n{keys}\n",
             any = ports::any()
         );
-        let site = Plan {
-            edge_keys,
-            ..Plan::of(1, 1)
-        }
-        .start();
+        let site = Cluster::plan(1, 1).edge_keys(&edge_keys).start();
         let edge = site.public(0);
         let live = Live::publish(edge, "live", "a", Pace::real());
         let viewers: Vec<_> = (1..CONNECTIONS / 2)
@@ -62,11 +58,12 @@ impl Full {
 
     fn refused(&self) -> u64 {
         let name = "selvage_connections_refused_total{reason=\"total\"}";
-        http::metric(self.site.cluster.edges[0].http, name).unwrap_or(0)
+        http::metric(self.site.edges[0].http, name).unwrap_or(0)
     }
 
     fn is_published(&self, name: &str) -> bool {
         self.site.edges[0]
+            .api()
             .ask(&format!("GET /streams/live/{name}"))
             .1["seconds"]
             .as_u64()
@@ -94,9 +91,9 @@ impl Full {
 #[test]
 fn each_kind_of_encoder_publishes_to_a_full_edge_at_its_first_try_and_stays() {
     let (file, mut full) = (Fixture::H264.lasting(300), Full::start(""));
-    let (edge, srt) = (full.edge, full.site.cluster.srt(0));
-    let rtmps = (full.site.cluster.edges[0].process).listening("edge-0", "rtmps");
-    let rtmfp = full.site.cluster.rtmfp(0);
+    let (edge, srt) = (full.edge, full.site.srt(0));
+    let rtmps = (full.site.edges[0].process).listening("edge-0", "rtmps");
+    let rtmfp = full.site.rtmfp(0);
     let _idlers = full.idlers();
     let ffmpeg = |ffmpeg, output: &str| {
         encoder(
@@ -160,7 +157,7 @@ fn each_kind_of_encoder_publishes_to_a_full_edge_at_its_first_try_and_stays() {
 #[test]
 fn no_kind_of_viewer_gets_the_reserve() {
     let mut full = Full::start("");
-    let (edge, srt) = (full.edge, full.site.cluster.srt(0));
+    let (edge, srt) = (full.edge, full.site.srt(0));
     let requests = [
         ("GET", "/live/a.flv"),
         ("GET", "/live/a/live.m3u8"),

@@ -5,7 +5,7 @@ use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::raw::{Raw, until_closed};
 use selvage_cluster_tests::lab::{SOON, http};
 
-use super::stage::Stage;
+use super::media_cluster::MediaCluster;
 
 /// Rooms whose name ends with `vip` need a ticket, as an argument or in the URL.
 const SCRIPT: &str = "
@@ -35,8 +35,8 @@ fn publish(client: &mut Raw, name: &str) -> String {
 
 #[test]
 fn the_instance_that_owns_a_stream_must_accept_the_client() {
-    let stage = Stage::start(SCRIPT);
-    let edge = stage.edge(1, "").node;
+    let setup = MediaCluster::start(SCRIPT);
+    let edge = setup.edge(1, "").node;
     let connect = |app: &str| Raw::connect(edge.addr, app).unwrap();
     for (app, name) in [
         ("live", "vip/a"),
@@ -82,8 +82,8 @@ fn the_instance_that_owns_a_stream_must_accept_the_client() {
 
 #[test]
 fn a_room_sees_a_client_of_another_instance_once_and_can_disconnect_it() {
-    let stage = Stage::start(SCRIPT);
-    let edge = stage.edge(1, "").node;
+    let setup = MediaCluster::start(SCRIPT);
+    let edge = setup.edge(1, "").node;
     let mut visitor = Raw::open(edge.addr).unwrap();
     let object = Amf::Object(vec![("app".into(), Amf::text("live"))]);
     visitor

@@ -8,19 +8,16 @@ use amf::Value;
 use client::{NetConnection, ObjectEvent, Options, SharedObject, SyncCode, Target};
 use model::ObjectKind;
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::access::{SIGNING_SECRET, token};
 use selvage_cluster_tests::lab::peer::{program, publish};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{
     Cluster, PLAYER, Process, SOON, Viewer, http, ports, until, until_costly,
 };
-use tempfile::TempDir;
-
-use super::stage::{SIGNING_SECRET, token};
 
 /// Two edges with these rules.
 struct Guarded {
     cluster: Cluster,
-    folder: TempDir,
 }
 
 impl Guarded {
@@ -30,11 +27,9 @@ impl Guarded {
         for (name, text) in files {
             std::fs::write(folder.path().join(name), text).unwrap();
         }
-        let config = folder.path().join("edge.toml");
         let rules = rules.replace("FOLDER", folder.path().to_str().unwrap());
-        std::fs::write(&config, rules).unwrap();
-        let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
-        Self { cluster, folder }
+        let cluster = Cluster::start_in(folder, 1, "", 2, &rules);
+        Self { cluster }
     }
 
     fn edge(&self) -> SocketAddr {
@@ -42,7 +37,7 @@ impl Guarded {
     }
 
     fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.cluster.folder.path().join(name)
     }
 
     /// FFmpeg publishes. Returns what it prints when it is refused.

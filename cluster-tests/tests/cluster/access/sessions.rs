@@ -1,5 +1,6 @@
 //! Grants over the life of a session, and of an edge.
 
+use selvage_cluster_tests::lab::access::webhook;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::{self, Request};
 use selvage_cluster_tests::lab::netstream::NetStream;
@@ -7,13 +8,13 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, until_closed};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Settings, ports, until, until_costly};
 
-use super::stage::{Stage, secret, webhook};
+use super::media_cluster::{MediaCluster, secret};
 
 #[test]
 fn a_viewer_whose_play2_was_refused_ends_with_its_key() {
-    let stage = Stage::start("");
-    let edge = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
-    stage.issue(&edge, "amy");
+    let setup = MediaCluster::start("");
+    let edge = setup.edge(1, "[[access.allow]]\nmay = ['play']\nkey = 'other'");
+    setup.issue(&edge, "amy");
     let mut viewer = NetStream::connect(edge.node.addr);
     viewer.say("play", &[Amf::text(&format!("a?key={}", secret("amy")))]);
     viewer.picture();
@@ -31,21 +32,21 @@ fn a_viewer_whose_play2_was_refused_ends_with_its_key() {
     );
     viewer.until("Play.Failed");
     viewer.picture();
-    stage.tell("key revoke amy");
+    setup.tell("key revoke amy");
     until_closed(viewer.raw.socket(), SOON);
 }
 
 #[test]
 fn the_webhook_is_asked_once_for_all_files_of_a_recording() {
-    let (stage, (url, forms)) = (Stage::start(""), webhook());
-    let edge = stage.edge(
+    let (setup, (url, forms)) = (MediaCluster::start(""), webhook());
+    let edge = setup.edge(
         1,
         &format!(
             "[access.ask]\nurl = '{url}'\nstyle = 'nginx-rtmp'\nabout = ['play']\ntimeout = '60s'"
         ),
     );
     let list = "/recordings/live/rec/index.m3u8";
-    let paths = [list, &stage.newest(list), "/recordings/live/rec.mp4", list];
+    let paths = [list, &setup.newest(list), "/recordings/live/rec.mp4", list];
     std::thread::scope(|scope| {
         for path in paths {
             scope.spawn(move || {
@@ -58,13 +59,13 @@ fn the_webhook_is_asked_once_for_all_files_of_a_recording() {
 
 #[test]
 fn a_viewer_with_unencoded_characters_in_its_query_can_follow_playlists_in_one_visit() {
-    let (stage, (url, forms)) = (Stage::start(""), webhook());
-    let keyed = stage.edge(1, "[[access.allow]]\nmay = ['play']\nkey = '1|schlüssel'");
+    let (setup, (url, forms)) = (MediaCluster::start(""), webhook());
+    let keyed = setup.edge(1, "[[access.allow]]\nmay = ['play']\nkey = '1|schlüssel'");
     let ask = format!(
         "[access.ask]\nurl = '{url}'\nstyle = 'nginx-rtmp'\nabout = ['play']\ntimeout = '60s'"
     );
-    let asking = stage.edge(2, &ask);
-    stage.newest("/recordings/live/rec/index.m3u8");
+    let asking = setup.edge(2, &ask);
+    setup.newest("/recordings/live/rec/index.m3u8");
     for (edge, query) in [(keyed, "key=1|schlüssel"), (asking, "pass=right&a={é^}")] {
         for (folder, playlist) in [("/live/a", "live"), ("/recordings/live/rec", "index")] {
             let get =
@@ -79,7 +80,7 @@ fn a_viewer_with_unencoded_characters_in_its_query_can_follow_playlists_in_one_v
 
 #[test]
 fn a_script_sees_an_http_viewer_once_and_can_disconnect_it() {
-    let stage = Stage::start(
+    let setup = MediaCluster::start(
         "var seen = [];
          application.onConnect = function (client) {
              if (client.protocol == 'http') seen.push(client.ip + ' ' + client.uri);
@@ -91,10 +92,10 @@ fn a_script_sees_an_http_viewer_once_and_can_disconnect_it() {
              return true;
          };",
     );
-    let edge = stage.edge(1, "").node;
+    let edge = setup.edge(1, "").node;
     let get = |path: &str| http::get_bytes(edge.addr, &format!("{path}?user=amy")).unwrap();
     get("/live/a/live.m3u8");
-    get(&stage.newest("/live/a/live.m3u8"));
+    get(&setup.newest("/live/a/live.m3u8"));
     let flv = Request::new("GET", "/live/a.flv?user=bob");
     let (_, mut socket) = flv
         .begin(
@@ -122,18 +123,18 @@ fn a_script_sees_an_http_viewer_once_and_can_disconnect_it() {
 
 #[test]
 fn an_http_viewer_is_told_to_come_back_while_the_script_is_away() {
-    let mut stage = Stage::start("application.onConnect = function () { return true; };");
-    let edge = stage.edge(1, "").node;
+    let mut setup = MediaCluster::start("application.onConnect = function () { return true; };");
+    let edge = setup.edge(1, "").node;
     http::get_bytes(edge.addr, "/live/a/live.m3u8").unwrap();
-    stage.cluster.origins[0].process.kill();
+    setup.cluster.origins[0].process.kill();
     let (status, why) = http::get(edge.addr, "/live/a.flv").unwrap();
     assert_eq!(status, 503, "{why}");
 }
 
 #[test]
 fn a_player_of_a_recording_keeps_its_slot_between_requests() {
-    let stage = Stage::start("");
-    let edge = stage.edge(
+    let setup = MediaCluster::start("");
+    let edge = setup.edge(
         1,
         "publish.timeout = '60s'\n[[access.allow]]\nmay = ['play']\nkey = 'k'\nat_once = 1",
     );
@@ -149,14 +150,14 @@ fn a_player_of_a_recording_keeps_its_slot_between_requests() {
 
 #[test]
 fn the_default_instance_can_keep_its_clients_out_of_rooms() {
-    let stage = Stage::start(
+    let setup = MediaCluster::start(
         "application.onConnect = function (client) {
              if (/\\/_definst_$/.test(application.name) && client.uri.indexOf('guest') > 0)
                  client.readAccess = client.writeAccess = 'lobby';
              return application.name != 'live/vip';
          };",
     );
-    let edge = stage.edge(1, "").node;
+    let edge = setup.edge(1, "").node;
     assert!(Raw::connect(edge.addr, "live/vip").is_err());
     for app in ["live?guest", "live/_definst_?guest"] {
         let mut raw = Raw::connect(edge.addr, app).unwrap();
@@ -170,13 +171,13 @@ fn the_default_instance_can_keep_its_clients_out_of_rooms() {
 
 #[test]
 fn read_access_and_write_access_apply_to_streams() {
-    let stage = Stage::start(
+    let setup = MediaCluster::start(
         "application.onConnect = function (client) {
              if (client.uri.indexOf('guest') > 0) { client.readAccess = 'rec;open'; client.writeAccess = 'guests'; }
              return true;
          };",
     );
-    let edge = stage.edge(1, "").node;
+    let edge = setup.edge(1, "").node;
     let ask = |is_publish: bool, name: &str| {
         let mut raw = Raw::connect(edge.addr, "live?guest").unwrap();
         let stream = raw.create_stream().unwrap();
@@ -198,10 +199,10 @@ fn read_access_and_write_access_apply_to_streams() {
 
 #[test]
 fn an_edge_that_has_not_reached_an_origin_lets_nobody_past_a_script() {
-    let mut stage = Stage::start(
+    let mut setup = MediaCluster::start(
         "application.onConnect = function (client) { return client.uri.indexOf('ok=1') > 0; };",
     );
-    let origin = &mut stage.cluster.origins[0];
+    let origin = &mut setup.cluster.origins[0];
     origin.process.kill();
     let settings = Settings::new("publish.wait = '200ms'");
     let edge = Node::edge(1, &[origin.addr], &settings.args());
@@ -268,8 +269,8 @@ fn an_edge_that_reaches_only_a_cut_off_origin_accepts_no_revoked_key() {
 
 #[test]
 fn a_viewer_keeps_its_slot_when_it_switches_streams() {
-    let stage = Stage::start("");
-    let edge = stage.edge(
+    let setup = MediaCluster::start("");
+    let edge = setup.edge(
         1,
         "publish.timeout = '60s'\n[[access.allow]]\nmay = ['play']\nkey = 'k'\nat_once = 1",
     );

@@ -4,30 +4,28 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::feed::video_frames;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
-use selvage_cluster_tests::lab::{PLAYER, Process, Viewer, tier, until, until_ok};
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Plan, Process, Server, Viewer, tier, until, until_ok,
+};
 use serde_json::json;
 
 use super::{longest_pause, publish, until_more, until_on_air, until_stream};
-use crate::jobs::stage::{encoder, with_ffmpeg};
-use crate::product::serve::Server;
-use crate::product::site::{Plan, Site, len};
 
 /// A cluster whose VOD file `vod/break` is this file.
-pub(super) fn with_file(folder: &Path, file: &Path, plan: Plan) -> Site {
+pub(super) fn with_file(folder: &Path, file: &Path, plan: Plan) -> Cluster {
     std::fs::copy(file, folder.join("break.flv")).unwrap();
-    Plan {
-        origin_keys: format!("vod.folder = {folder:?}\n"),
-        ..plan
-    }
-    .start()
+    plan.origin_keys(&format!("vod.folder = {folder:?}"))
+        .start()
 }
 
 /// Waits until the edge tells viewers this about `live/a`.
 #[track_caller]
-fn until_viewers_are_told(site: &Site, edge: usize, on_fallback: bool) {
+fn until_viewers_are_told(site: &Cluster, edge: usize, on_fallback: bool) {
     until("viewers are told what is on air", PLAYER, || {
         let answer = Request::new("GET", "/selvage/status/live/a").send(site.public(edge));
         let status: serde_json::Value =
@@ -48,7 +46,7 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     let site = with_file(
         folder.path(),
         &Fixture::H264.path(),
-        Plan::of(1, 1).with("[jobs]\nffmpeg = '/missing/ffmpeg'\n"),
+        Cluster::plan(1, 1).with("[jobs]\nffmpeg = '/missing/ffmpeg'\n"),
     );
     for rule in [
         "live/file --file vod/break --duration 8s",
@@ -58,13 +56,13 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     ] {
         site.cli(&format!("fallback add {rule}")).well(rule);
     }
-    let _other = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "other"));
+    let _other = peer::publish(Fixture::H264, &site.url(0, "live", "other"));
     let names = ["file", "relay", "ended", "after"];
-    let mut encoders = names.map(|name| publish(&site.cluster.url(0, "live", name)));
+    let mut encoders = names.map(|name| publish(&site.url(0, "live", name)));
     let viewers = names.map(|name| Viewer::play(site.public(0), "live", name));
     for name in names {
         site.until_fallback_is_ready(&format!("live/{name}"));
-        until_on_air(&site.edges[0], &format!("live/{name}"), "main");
+        until_on_air(&site.edges[0].api(), &format!("live/{name}"), "main");
     }
     encoders[..2].iter_mut().for_each(Process::kill);
     encoders[2..].iter_mut().for_each(Process::terminate);
@@ -76,15 +74,18 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     until_ended(file);
     until_ended(ended);
     assert_eq!([file, ended].map(has_fallback), [true, false]);
-    site.edges[0].until("/problems", |it| {
+    site.edges[0].api().until("/problems", |it| {
         let mut all = it["problems"].as_array().unwrap().iter();
         all.any(|it| it["code"] == "publisher_lost" && it["subject"]["name"] == "live/file")
     });
     for (name, viewer) in [("relay", relay), ("after", after)] {
         until("the fallback arrives", PLAYER, || has_fallback(viewer));
-        let stream = until_on_air(&site.edges[0], &format!("live/{name}"), "fallback");
+        let stream = until_on_air(&site.edges[0].api(), &format!("live/{name}"), "fallback");
         let ban = json!({"client": stream["publisher"]["id"], "seconds": 60});
-        assert_eq!(site.edges[0].ask(&format!("POST /kicks {ban}")).0, 409);
+        assert_eq!(
+            site.edges[0].api().ask(&format!("POST /kicks {ban}")).0,
+            409
+        );
         site.cli(&format!("kick live/{name}")).well("kick");
         until_ended(viewer);
     }
@@ -103,36 +104,34 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
     )
     .wait(PLAYER)
     .well("ffmpeg");
-    let mut site = Site::start_with(
-        1,
-        2,
-        &format!("{}images = {:?}\n", with_ffmpeg(), folder.path()),
-    );
+    let mut site = Cluster::plan(1, 2)
+        .with(&format!("{}images = {:?}\n", with_ffmpeg(), folder.path()))
+        .start();
     site.cli("fallback add live/a --image brb.png --name slate")
         .well("fallback add");
-    let mut first = publish(&site.cluster.url(0, "live", "a"));
-    until_on_air(&site.edges[0], "live/a", "main");
+    let mut first = publish(&site.url(0, "live", "a"));
+    until_on_air(&site.edges[0].api(), "live/a", "main");
     let worker =
         usize::from(site.until_job("slate", |it| it["state"] == "idle")["edge"] == "edge-1");
     let other = 1 - worker;
     until_viewers_are_told(&site, other, false);
     first.kill();
-    until_on_air(&site.edges[other], "live/a", "fallback");
+    until_on_air(&site.edges[other].api(), "live/a", "fallback");
     until_viewers_are_told(&site, other, true);
     let (viewer, began) = (
         Viewer::play(site.public(other), "live", "a"),
         Instant::now(),
     );
-    let _encoder = publish(&site.cluster.url(worker, "live", "a"));
-    until_on_air(&site.edges[other], "live/a", "main");
+    let _encoder = publish(&site.url(worker, "live", "a"));
+    until_on_air(&site.edges[other].api(), "live/a", "main");
     until_viewers_are_told(&site, other, false);
 
-    site.cluster.edges[worker].process.kill();
-    until_on_air(&site.edges[other], "live/a", "fallback");
+    site.edges[worker].process.kill();
+    until_on_air(&site.edges[other].api(), "live/a", "fallback");
     until_viewers_are_told(&site, other, true);
     // The interval is known only after the second key frame, which is later than the frame rate.
     let video = json!({"codec": "H.264", "width": 160, "height": 96, "frame_rate": 25.0, "key_frame_interval_ms": 2_000});
-    until_stream(&site.edges[other], "live/a", |it| {
+    until_stream(&site.edges[other].api(), "live/a", |it| {
         it["source"] == "fallback" && it["video"] == video
     });
     until("no FFmpeg runs", PLAYER, || site.children().is_empty());
@@ -150,11 +149,11 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
             .clone()
     });
     assert_eq!(audio[2..4], [0x12, 0x10], "AAC LC with 44.1 kHz in stereo");
-    let shown = peer::decode(Ffmpeg::Legacy, &site.cluster.url(other, "live", "a"), 3);
+    let shown = peer::decode(Ffmpeg::Legacy, &site.url(other, "live", "a"), 3);
     assert!(shown.video.len() >= 70 && shown.audio.len() >= 120);
 
-    let _returned = publish(&site.cluster.url(other, "live", "a"));
-    until_stream(&site.edges[other], "live/a", |it| {
+    let _returned = publish(&site.url(other, "live", "a"));
+    until_stream(&site.edges[other].api(), "live/a", |it| {
         it["source"] == "main" && len(&it["standby"]) == 0
     });
     until_more(&viewer);
@@ -207,11 +206,10 @@ fn the_clips_of_phones_are_on_air_as_ffmpeg_shows_them() {
     let rule = "[[fallback]]\nstreams = 'live/NAME'\nfile = 'vod/NAME'\n";
     let names = ["upright", "hevc", "left", "right", "over", "both"];
     let rules = names.map(|name| rule.replace("NAME", name)).concat();
-    let site = Plan {
-        origin_keys: format!("vod.folder = {:?}\n", folder.path()),
-        ..Plan::of(1, 1).with(&format!("{}{rules}", with_ffmpeg()))
-    }
-    .start();
+    let site = Cluster::plan(1, 1)
+        .with(&format!("{}{rules}", with_ffmpeg()))
+        .origin_keys(&format!("vod.folder = {:?}\n", folder.path()))
+        .start();
     // The brightness of 8 × 4 areas of the first frame.
     let areas = |input: &str| -> Vec<u8> {
         let fit = "scale=160:96:force_original_aspect_ratio=decrease,pad=160:96:-1:-1,scale=8:4:flags=area";
@@ -222,16 +220,16 @@ fn the_clips_of_phones_are_on_air_as_ffmpeg_shows_them() {
         );
         std::fs::read(file).unwrap()
     };
-    let mut encoders = names.map(|name| publish(&site.cluster.url(0, "live", name)));
+    let mut encoders = names.map(|name| publish(&site.url(0, "live", name)));
     for (name, encoder) in names.iter().zip(&mut encoders) {
         site.until_fallback_is_ready(&format!("live/{name}"));
-        until_on_air(&site.edges[0], &format!("live/{name}"), "main");
+        until_on_air(&site.edges[0].api(), &format!("live/{name}"), "main");
         encoder.kill();
     }
     for name in names {
-        let stream = until_on_air(&site.edges[0], &format!("live/{name}"), "fallback");
+        let stream = until_on_air(&site.edges[0].api(), &format!("live/{name}"), "fallback");
         assert_eq!(stream["video"]["codec"], "H.264");
-        let (wanted, url) = (areas(&at(name)), site.cluster.url(0, "live", name));
+        let (wanted, url) = (areas(&at(name)), site.url(0, "live", name));
         until_ok(PLAYER, || {
             let shown = areas(&format!("{url} -an"));
             let is_same =
@@ -246,13 +244,15 @@ fn the_clips_of_phones_are_on_air_as_ffmpeg_shows_them() {
 #[test]
 fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
     let rule = "[[fallback]]\nstreams = 'live/a'\nstream = 'live/other'\n";
-    let site = Site::start_with(1, 1, &format!("{}{rule}", with_ffmpeg()));
+    let site = Cluster::plan(1, 1)
+        .with(&format!("{}{rule}", with_ffmpeg()))
+        .start();
     let (viewer, began) = (Viewer::play(site.public(0), "live", "a"), Instant::now());
-    let mut encoder = publish(&site.cluster.url(0, "live", "a"));
+    let mut encoder = publish(&site.url(0, "live", "a"));
     site.until_fallback_is_ready("live/a");
-    until_on_air(&site.edges[0], "live/a", "main");
+    until_on_air(&site.edges[0].api(), "live/a", "main");
     let until_fallback = |is_neutral: bool| {
-        until_stream(&site.edges[0], "live/a", |it| {
+        until_stream(&site.edges[0].api(), "live/a", |it| {
             let width = it["video"]["width"].as_u64();
             it["source"] == "fallback" && width.is_some_and(|it| (it == 160) == is_neutral)
         });
@@ -260,7 +260,7 @@ fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
     };
     encoder.kill();
     until_fallback(true);
-    let mut other = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "other"));
+    let mut other = peer::publish(Fixture::H264, &site.url(0, "live", "other"));
     until_fallback(false);
     other.freeze();
     until_fallback(true);
@@ -269,23 +269,19 @@ fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
 
 #[test]
 fn the_fallback_stays_on_air_without_a_majority() {
-    let mut site = Site::start_with(
-        3,
-        1,
-        &format!("{}[[fallback]]\nstreams = 'live/*'\n", with_ffmpeg()),
-    );
+    let mut site = Cluster::plan(3, 1)
+        .with(&format!(
+            "{}[[fallback]]\nstreams = 'live/*'\n",
+            with_ffmpeg()
+        ))
+        .start();
     let viewer = Viewer::play(site.public(0), "live", "a");
-    let mut encoder = publish(&site.cluster.url(0, "live", "a"));
+    let mut encoder = publish(&site.url(0, "live", "a"));
     site.until_fallback_is_ready("live/a");
-    until_on_air(&site.edges[0], "live/a", "main");
+    until_on_air(&site.edges[0].api(), "live/a", "main");
     encoder.kill();
-    let carrier = until_on_air(&site.edges[0], "live/a", "fallback")["origin"].clone();
-    for origin in site
-        .cluster
-        .origins
-        .iter_mut()
-        .filter(|it| carrier != it.id)
-    {
+    let carrier = until_on_air(&site.edges[0].api(), "live/a", "fallback")["origin"].clone();
+    for origin in site.origins.iter_mut().filter(|it| carrier != it.id) {
         origin.process.kill();
     }
     (0..8).for_each(|_| until_more(&viewer));
@@ -293,10 +289,10 @@ fn the_fallback_stays_on_air_without_a_majority() {
 
 /// Returns the longest pause of a viewer when the encoder stalls, and when it is killed.
 fn one_server_covers_a_stream_with_a_push() -> [Duration; 2] {
-    let (folder, destination) = (tempfile::tempdir().unwrap(), Site::start(1, 1));
+    let (folder, destination) = (tempfile::tempdir().unwrap(), Cluster::plan(1, 1).start());
     let push = format!(
         "[[push]]\nstreams = 'live/pushed'\nurl = '{}'\n",
-        destination.cluster.url(0, "live", "b")
+        destination.url(0, "live", "b")
     );
     std::fs::write(
         folder.path().join("selvage.toml"),

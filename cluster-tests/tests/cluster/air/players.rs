@@ -5,18 +5,19 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::browser::{browse, until_said};
 use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
 use selvage_cluster_tests::lab::players::{Kind, Player};
+use selvage_cluster_tests::lab::playlists::{Segment, segments};
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{PLAYER, SOON, Viewer, http, tier, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Viewer, http, tier, until, until_ok};
 
 use super::fallbacks::with_file;
 use super::{longest_pause, publish, show, until_more, until_on_air, until_stream};
-use crate::jobs::stage::{Segment, segments, with_ffmpeg};
-use crate::product::site::{Plan, Site, len};
 
 /// The segments of a playlist, as far as it was read.
 #[derive(Default)]
@@ -47,9 +48,8 @@ fn is_of(epoch: &serde_json::Value) -> impl Fn(&Segment) -> bool {
 
 #[test]
 fn hls_continues_its_times_after_a_reconnect_and_the_previous_release_serves_the_same_files() {
-    let site = Site::start(1, 2);
-    let previous =
-        Node::lasting_edge_as(&Launch::earlier(), 2, &[site.cluster.origins[0].addr], &[]);
+    let site = Cluster::plan(1, 2).start();
+    let previous = Node::lasting_edge_as(&Launch::earlier(), 2, &[site.origins[0].addr], &[]);
     until("the previous release is ready", SOON, || {
         previous.is_ready()
     });
@@ -59,14 +59,15 @@ fn hls_continues_its_times_after_a_reconnect_and_the_previous_release_serves_the
     );
     let mut files = Vec::new();
     for (edge, is_same_format) in [(0, true), (1, true), (0, false)] {
-        let url = site.cluster.url(edge, "live", "a");
+        let url = site.url(edge, "live", "a");
         let mut encoder = if is_same_format {
             publish(&url)
         } else {
             peer::publish(Fixture::H264, &url)
         };
         let epoch =
-            until_stream(&site.edges[0], "live/a", |it| it["source"] == "main")["epoch"].clone();
+            until_stream(&site.edges[0].api(), "live/a", |it| it["source"] == "main")["epoch"]
+                .clone();
         edges
             .iter()
             .for_each(|edge| Listing::default().follow(*edge, "/live/a/", is_of(&epoch)));
@@ -84,7 +85,9 @@ fn hls_continues_its_times_after_a_reconnect_and_the_previous_release_serves_the
             files.push(first);
         }
         encoder.kill();
-        site.edges[0].until("/overview", |it| it["streams"] == 0);
+        site.edges[0]
+            .api()
+            .until("/overview", |it| it["streams"] == 0);
     }
     let all: Vec<_> = listing.0.values().collect();
     // The first `tfdt` of a segment is that of its video, in milliseconds.
@@ -143,16 +146,16 @@ fn the_broadcast_stays_on_air() -> Duration {
     let rules = "[[renditions]]\nstreams = 'live/rec'\ntranscode = [{ height = 48, bitrate = '60k' }]\n\
                  [[fallback]]\nstreams = 'live/rec'\nfile = 'vod/break'\n";
     let folder = tempfile::tempdir().unwrap();
-    let plan = Plan::of(1, 2).with(&format!("{}{}{rules}", with_ffmpeg(), pushes.concat()));
+    let plan = Cluster::plan(1, 2).with(&format!("{}{}{rules}", with_ffmpeg(), pushes.concat()));
     let site = with_file(folder.path(), &Fixture::H264.path(), plan);
-    let (api, edge) = (&site.origins[0], site.public(1));
+    let (api, edge) = (&site.origins[0].api(), site.public(1));
     let url = format!("http://{edge}/live/rec/index.m3u8");
     let mut browser = browse(&format!("const [edge, url] = ['{edge}', '{url}'];{HLS_JS}"));
     until_said(&mut browser, "opened");
 
-    let mut main = publish(&site.cluster.url(0, "live", "rec?priority=1"));
+    let mut main = publish(&site.url(0, "live", "rec?priority=1"));
     until_on_air(api, "live/rec", "main");
-    let mut backup = publish(&site.cluster.url(1, "live", "rec?priority=2"));
+    let mut backup = publish(&site.url(1, "live", "rec?priority=2"));
     until_stream(api, "live/rec", |it| len(&it["standby"]) == 1);
     let folders = ["/live/rec/", "/live/rec/@48p/"];
     let mut listings = folders.map(|folder| {
@@ -213,7 +216,7 @@ fn the_broadcast_stays_on_air() -> Duration {
         (&stream["video"]["width"], &stream["video"]["height"]),
         (&160.into(), &96.into())
     );
-    let mut main = publish(&site.cluster.url(1, "live", "rec?priority=1"));
+    let mut main = publish(&site.url(1, "live", "rec?priority=1"));
     play_on("returned", "main");
     let pause = viewers
         .iter()

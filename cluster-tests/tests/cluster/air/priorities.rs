@@ -3,28 +3,21 @@
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{Process, Viewer};
+use selvage_cluster_tests::lab::{Cluster, Plan, Process, Viewer};
 
 use super::{longest_pause, publish, until_more, until_stream};
-use crate::product::site::{Plan, len};
 
 fn plan(edges: usize) -> Plan {
-    Plan {
-        edge_keys: "publish.return_after = '2s'\n".to_owned(),
-        ..Plan::of(1, edges)
-    }
+    Cluster::plan(1, edges).edge_keys("publish.return_after = '2s'")
 }
 
 #[test]
 fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
-    let mut site = plan(2).with("[jobs]\nhosts = ['*']\n").start();
-    let (srt, rtmfp, api) = (
-        site.cluster.srt(1),
-        site.cluster.rtmfp(0),
-        site.origins[0].clone(),
-    );
+    let site = plan(2).with("[jobs]\nhosts = ['*']\n").start();
+    let (srt, rtmfp, api) = (site.srt(1), site.rtmfp(0), site.origins[0].api());
     let (viewer, began) = (Viewer::play(site.public(1), "live", "a"), Instant::now());
     let on_air = |priority: u64, protocol: &str| {
         let stream = until_stream(&api, "live/a", |it| it["publisher"]["priority"] == priority);
@@ -35,16 +28,16 @@ fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
         );
         until_more(&viewer);
     };
-    let _far = publish(&site.cluster.url(1, "live", "far"));
+    let _far = publish(&site.url(1, "live", "far"));
     let pull = format!(
         "pull add live/a {} --priority 4",
-        site.cluster.url(1, "live", "far")
+        site.url(1, "live", "far")
     );
     site.cli(&pull).well("pull add");
     on_air(4, "pull");
 
     // A publisher without a priority is the main encoder, and a second one is refused as before.
-    let mut main = publish(&site.cluster.url(0, "live", "a"));
+    let mut main = publish(&site.url(0, "live", "a"));
     let mut second = crate::srt::publish(
         Fixture::H264,
         &[],
@@ -83,7 +76,7 @@ fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
 fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
     let site = plan(2).start();
     let edge_on_air = |edge: &str| {
-        until_stream(&site.origins[0], "live/a", |it| {
+        until_stream(&site.origins[0].api(), "live/a", |it| {
             it["edge"] == edge
                 && len(&it["standby"]) == 1
                 && it["publisher"]["seconds"].as_u64() >= Some(2)
@@ -95,29 +88,33 @@ fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
     first.set(State::Silent);
     let seconds = edge_on_air("edge-1")["seconds"].as_u64().unwrap();
     first.set(State::Healthy);
-    let later = until_stream(&site.origins[0], "live/a", |it| {
+    let later = until_stream(&site.origins[0].api(), "live/a", |it| {
         it["standby"][0]["seconds"].as_u64() > Some(seconds + 5)
     });
     assert_eq!(later["edge"], "edge-1");
     drop(second);
-    until_stream(&site.origins[0], "live/a", |it| it["edge"] == "edge-0");
+    until_stream(&site.origins[0].api(), "live/a", |it| {
+        it["edge"] == "edge-0"
+    });
 }
 
 /// Freezes the edge of the main encoder, and returns how long a viewer waits for the backup.
 fn pause_without_the_main_edge(origin_keys: &str) -> Duration {
     let mut plan = plan(2);
-    plan.origin_keys += origin_keys;
+    plan = plan.origin_keys(origin_keys);
     let mut site = plan.start();
     let _main = Camera::start(site.public(0), "a?priority=1");
     let _backup = Camera::start(site.public(1), "a?priority=2");
     let viewer = Viewer::play(site.public(1), "live", "a");
-    until_stream(&site.origins[0], "live/a", |it| {
+    until_stream(&site.origins[0].api(), "live/a", |it| {
         it["source"] == "main" && len(&it["standby"]) == 1
     });
     until_more(&viewer);
     let began = Instant::now();
-    site.cluster.edges[0].process.freeze();
-    until_stream(&site.origins[0], "live/a", |it| it["edge"] == "edge-1");
+    site.edges[0].process.freeze();
+    until_stream(&site.origins[0].api(), "live/a", |it| {
+        it["edge"] == "edge-1"
+    });
     until_more(&viewer);
     longest_pause(&viewer, began)
 }

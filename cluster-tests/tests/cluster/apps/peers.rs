@@ -9,48 +9,39 @@ use selvage_cluster_tests::lab::collector::{Collector, Span};
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::{Cluster, Process, SOON, ports, until};
 use selvage_cluster_tests::target::target_dir;
-use tempfile::TempDir;
 
-use super::APPS;
-
-struct Served {
-    cluster: Cluster,
-    _folder: TempDir,
-}
+use super::with_scripts;
 
 /// One application, `chat`, whose script may connect to this host.
-fn start(script: &str, host: &str) -> Served {
+fn start(script: &str, host: &str) -> Cluster {
     start_with(script, host, "")
 }
 
 /// The same, with further configuration of all servers.
-fn start_with(script: &str, host: &str, more: &str) -> Served {
-    let folder = tempfile::tempdir().unwrap();
-    let apps = folder.path().join("apps");
-    std::fs::create_dir_all(apps.join("chat")).unwrap();
-    std::fs::write(apps.join("chat/main.asc"), script).unwrap();
-    let config = folder.path().join("origin.toml");
-    let text = format!("{more}\n{APPS}folder = {apps:?}\nconnect = [{host:?}]\n");
-    std::fs::write(&config, text).unwrap();
-    let edges = folder.path().join("edge.toml");
-    std::fs::write(&edges, more).unwrap();
-    let [origins, edges] = [&config, &edges].map(|file| ["--config", file.to_str().unwrap()]);
-    Served {
-        cluster: Cluster::start_configured(1, &origins, 2, &edges),
-        _folder: folder,
-    }
+fn start_with(script: &str, host: &str, more: &str) -> Cluster {
+    with_scripts(
+        1,
+        2,
+        &[("chat", script)],
+        &format!("connect = [{host:?}]"),
+        more,
+    )
 }
 
-impl Served {
-    /// A client made with the `rtmp-client` of npm.
-    fn old_client(&self, edge: usize, args: &str, offered: &str, calls: &[&str]) -> Process {
-        let peers = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/node/caller.js");
-        let mut node = program("node", "node");
-        node.env("NODE_PATH", target_dir().join("peers/node/node_modules"));
-        let url = format!("rtmp://{}/chat", self.cluster.edges[edge].addr);
-        node.arg(peers).args([&url, args, offered]).args(calls);
-        Process::spawn("rtmp-client", &node)
-    }
+/// A client made with the `rtmp-client` of npm.
+fn old_client(
+    cluster: &Cluster,
+    edge: usize,
+    args: &str,
+    offered: &str,
+    calls: &[&str],
+) -> Process {
+    let peers = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/node/caller.js");
+    let mut node = program("node", "node");
+    node.env("NODE_PATH", target_dir().join("peers/node/node_modules"));
+    let url = format!("rtmp://{}/chat", cluster.edges[edge].addr);
+    node.arg(peers).args([&url, args, offered]).args(calls);
+    Process::spawn("rtmp-client", &node)
 }
 
 #[track_caller]
@@ -81,13 +72,25 @@ Client.prototype.ask = function(text) {
 
 #[test]
 fn an_old_client_library_calls_an_application_and_is_called() {
-    let served = start(CHAT, "none");
-    let bob = served.old_client(1, r#"["bob",{"tags":[]}]"#, "hello,answered,heard", &[]);
+    let cluster = start(CHAT, "none");
+    let bob = old_client(
+        &cluster,
+        1,
+        r#"["bob",{"tags":[]}]"#,
+        "hello,answered,heard",
+        &[],
+    );
     prints(&bob, r#"{"called":"hello","values":[{"to":"bob"}]}"#);
     // The script calls this client while its own first call is open. It would take a call with the same number for the answer.
     let calls = [r#"ask=["é\ud83d\ude00"]"#, "add=[1,2]", "none=[]"];
     let offered = "hello,answered,asked,heard";
-    let amy = served.old_client(0, r#"["amy",{"tags":["x",null]}]"#, offered, &calls);
+    let amy = old_client(
+        &cluster,
+        0,
+        r#"["amy",{"tags":["x",null]}]"#,
+        offered,
+        &calls,
+    );
     prints(&amy, r#"{"net":"NetConnection.Connect.Success"}"#);
     let sum =
         r#"{"method":"add","result":{"sum":3,"of":"amy","tags":["x",null],"card":{"name":"amy"}}}"#;
@@ -104,7 +107,7 @@ fn an_old_client_library_calls_an_application_and_is_called() {
         prints(client, answered);
         prints(client, r#"{"called":"heard","values":["é😀"]}"#);
     }
-    let eve = served.old_client(0, r#"["eve"]"#, "hello", &[]);
+    let eve = old_client(&cluster, 0, r#"["eve"]"#, "hello", &[]);
     let refused =
         r#"{"net":"NetConnection.Connect.Rejected","application":{"why":"not you","since":2007}}"#;
     prints(&eve, refused);
@@ -128,8 +131,8 @@ fn a_script_talks_with_a_server_over_an_xml_socket() {
     let host = listener.local_addr().unwrap();
     let script = RELAY.replace("HOST", &host.ip().to_string());
     let script = script.replace("PORT", &host.port().to_string());
-    let served = start(&script, &host.to_string());
-    let url = format!("rtmp://{}/chat", served.cluster.edges[0].addr);
+    let cluster = start(&script, &host.to_string());
+    let url = format!("rtmp://{}/chat", cluster.edges[0].addr);
     let amy = Caller::connect(&url, "amy");
     let (mut socket, _) = listener.accept().unwrap();
     let mut texts = BufReader::new(socket.try_clone().unwrap()).split(0);
@@ -153,11 +156,8 @@ fn a_collector_sees_what_a_script_traces_in_a_call() {
     let more = std::fs::read_to_string(collector.config()).unwrap();
     let script = "Client.prototype.add = function(a, b) { trace('adding'); return a + b; }
         Client.prototype.fail = function() { no.such.thing; }";
-    let served = start_with(script, "none", &more);
-    let amy = Caller::connect(
-        &format!("rtmp://{}/chat", served.cluster.edges[0].addr),
-        "amy",
-    );
+    let cluster = start_with(script, "none", &more);
+    let amy = Caller::connect(&format!("rtmp://{}/chat", cluster.edges[0].addr), "amy");
     amy.call("add", [1.0.into(), 2.0.into()]);
     amy.call("fail", []);
     for status in ["UNSET", "ERROR"] {

@@ -1,5 +1,6 @@
 //! How the streams of scripts enter the cluster: as frames, or by RTMP if a node is of the previous release.
 
+use selvage_cluster_tests::lab::api::TOKEN;
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::live::{Live, Pace, is_key};
@@ -8,7 +9,6 @@ use selvage_cluster_tests::lab::raw::kind::VIDEO;
 use selvage_cluster_tests::lab::{Process, SOON, Viewer, ports, until};
 
 use super::APPS;
-use crate::product::site::TOKEN;
 
 /// Plays `cam` as `copy`, and tries to take the name of `cam` itself.
 const COPY: &str = "

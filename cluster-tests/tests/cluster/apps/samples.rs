@@ -8,41 +8,22 @@ use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::live::{Live, Pace};
 use selvage_cluster_tests::lab::objects::Member;
 use selvage_cluster_tests::lab::{Cluster, SOON, until, until_async};
-use tempfile::TempDir;
 
-use super::APPS;
+use super::{APPS, connect};
 
 const EDGES: usize = 3;
 
-struct Served {
-    cluster: Cluster,
-    _config: TempDir,
-}
-
-fn start() -> Served {
+fn start() -> Cluster {
     let apps = Path::new(env!("CARGO_MANIFEST_DIR")).join("../apps");
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("origin.toml");
-    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    Served {
-        cluster: Cluster::start_configured(3, &args, EDGES, &[]),
-        _config: folder,
-    }
+    let config = format!("{APPS}folder = {apps:?}");
+    Cluster::start_in(tempfile::tempdir().unwrap(), 3, &config, EDGES, "")
 }
 
-impl Served {
-    fn connect(&self, edge: usize, app: &str, name: &str) -> Caller {
-        let url = format!("rtmp://{}/{app}", self.cluster.edges[edge].addr);
-        Caller::connect(&url, name)
-    }
-
-    /// Kills the origin that runs the only application.
-    fn lose_home(&mut self) {
-        let mut origins = self.cluster.origins.iter_mut();
-        let home = origins.find(|it| it.process.stderr().contains("application started"));
-        home.expect("an application has started").process.kill();
-    }
+/// Kills the origin that runs the only application.
+fn lose_home(cluster: &mut Cluster) {
+    let mut origins = cluster.origins.iter_mut();
+    let home = origins.find(|it| it.process.stderr().contains("application started"));
+    home.expect("an application has started").process.kill();
 }
 
 /// What was said, in the order in which a client has heard it.
@@ -91,10 +72,10 @@ fn talk(callers: &[Caller], words: usize) {
 
 #[test]
 fn a_chat_has_one_order_also_after_the_loss_of_its_origin() {
-    let mut served = start();
+    let mut cluster = start();
     let names = ["amy", "bob", "eve"];
     let callers: Vec<Caller> = (0..EDGES)
-        .map(|edge| served.connect(edge, "chat/room", names[edge]))
+        .map(|edge| connect(&cluster, edge, "chat/room", names[edge]))
         .collect();
     for caller in &callers {
         until("all have joined", SOON, || {
@@ -105,7 +86,7 @@ fn a_chat_has_one_order_also_after_the_loss_of_its_origin() {
         });
     }
     talk(&callers, 20);
-    served.lose_home();
+    lose_home(&mut cluster);
     // A call that is under way fails. Edges present their clients one after the other.
     for (name, caller) in names.iter().zip(&callers) {
         until(name, SOON, || {
@@ -141,12 +122,12 @@ fn a_chat_has_one_order_also_after_the_loss_of_its_origin() {
 #[test]
 fn a_lobby_pairs_clients_that_come_at_the_same_time() {
     const CLIENTS: usize = 12;
-    let served = start();
+    let cluster = start();
     let callers: BTreeMap<String, Caller> = (0..CLIENTS)
         .map(|client| {
             (
                 format!("c{client}"),
-                served.connect(client % EDGES, "lobby", &format!("c{client}")),
+                connect(&cluster, client % EDGES, "lobby", &format!("c{client}")),
             )
         })
         .collect();
@@ -180,8 +161,8 @@ fn a_lobby_pairs_clients_that_come_at_the_same_time() {
 
 #[test]
 fn the_list_of_live_streams_changes_in_one_order() {
-    let served = start();
-    let edges = &served.cluster.edges;
+    let cluster = start();
+    let edges = &cluster.edges;
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let recorder = Recorder::new("live", 0);
     runtime.block_on(async {

@@ -13,9 +13,8 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::{
     Cadence, Cluster, PLAYER, SOON, Viewer, feed, http, ports, tier, until, until_some,
 };
-use tempfile::TempDir;
 
-use super::APPS;
+use super::{connect, with_scripts};
 
 /// A chat that numbers what is said.
 const CHAT: &str = "
@@ -53,48 +52,13 @@ Client.prototype.whois = function(other) {
 }
 ";
 
-struct Served {
-    cluster: Cluster,
-    _folder: TempDir,
-}
-
-fn start(origins: usize, edges: usize, apps: &[(&str, &str)]) -> Served {
-    start_connected(origins, edges, apps, "")
+fn start(origins: usize, edges: usize, apps: &[(&str, &str)]) -> Cluster {
+    with_scripts(origins, edges, apps, "", "")
 }
 
 /// Scripts may connect to this host.
-fn start_connected(origins: usize, edges: usize, apps: &[(&str, &str)], host: &str) -> Served {
-    let folder = tempfile::tempdir().unwrap();
-    for (name, script) in apps {
-        let app = folder.path().join("apps").join(name);
-        std::fs::create_dir_all(&app).unwrap();
-        std::fs::write(app.join("main.asc"), script).unwrap();
-    }
-    let hosts = match host {
-        "" => String::new(),
-        host => format!("{host:?}"),
-    };
-    let config = folder.path().join("origin.toml");
-    let apps = folder.path().join("apps");
-    std::fs::write(
-        &config,
-        format!("{APPS}folder = {apps:?}\nconnect = [{hosts}]\n"),
-    )
-    .unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    Served {
-        cluster: Cluster::start_configured(origins, &args, edges, &[]),
-        _folder: folder,
-    }
-}
-
-impl Served {
-    fn connect(&self, edge: usize, app: &str, name: &str) -> Caller {
-        Caller::connect(
-            &format!("rtmp://{}/{app}", self.cluster.edges[edge].addr),
-            name,
-        )
-    }
+fn start_connected(origins: usize, edges: usize, apps: &[(&str, &str)], host: &str) -> Cluster {
+    with_scripts(origins, edges, apps, &format!("connect = [{host:?}]"), "")
 }
 
 #[track_caller]
@@ -105,10 +69,10 @@ fn hears(caller: &Caller, line: &str) {
 
 #[test]
 fn clients_at_all_edges_meet_in_one_instance() {
-    let served = start(3, 2, &[("chat", CHAT)]);
-    let amy = served.connect(0, "chat/room1", "amy");
+    let cluster = start(3, 2, &[("chat", CHAT)]);
+    let amy = connect(&cluster, 0, "chat/room1", "amy");
     hears(&amy, "joined \"amy\"");
-    let bob = served.connect(1, "chat/room1", "bob");
+    let bob = connect(&cluster, 1, "chat/room1", "bob");
     hears(&amy, "joined \"bob\"");
     bob.call("say", ["hello".into()]);
     hears(&amy, "said 1 \"bob\" \"hello\"");
@@ -117,13 +81,13 @@ fn clients_at_all_edges_meet_in_one_instance() {
     hears(&bob, "who");
     hears(&amy, "known \"bob\"");
     // Another instance, and an application without a script.
-    let ann = served.connect(0, "chat/room2", "ann");
+    let ann = connect(&cluster, 0, "chat/room2", "ann");
     ann.call("say", ["alone".into()]);
     hears(&ann, "said 1 \"ann\" \"alone\"");
-    let plain = served.connect(0, "live", "x");
+    let plain = connect(&cluster, 0, "live", "x");
     plain.call("say", []);
     hears(&plain, "say failed: Method not found (say).");
-    let eve = served.connect(1, "chat/room1", "eve");
+    let eve = connect(&cluster, 1, "chat/room1", "eve");
     until("eve is rejected", SOON, || {
         eve.heard()
             .iter()
@@ -139,8 +103,8 @@ fn clients_at_all_edges_meet_in_one_instance() {
 }
 
 /// The origin that runs the only instance, by its log.
-fn home(served: &Served) -> usize {
-    let mut origins = served.cluster.origins.iter();
+fn home(cluster: &Cluster) -> usize {
+    let mut origins = cluster.origins.iter();
     let is_home = origins.position(|it| it.process.stderr().contains("application started"));
     is_home.expect("an application has started")
 }
@@ -163,15 +127,15 @@ fn say_again(caller: &Caller) -> u64 {
 
 #[test]
 fn clients_stay_when_the_home_of_their_application_is_killed() {
-    let mut served = start(3, 2, &[("chat", CHAT)]);
-    let amy = served.connect(0, "chat/room1", "amy");
+    let mut cluster = start(3, 2, &[("chat", CHAT)]);
+    let amy = connect(&cluster, 0, "chat/room1", "amy");
     hears(&amy, "joined \"amy\"");
-    let callers = [amy, served.connect(1, "chat/room1", "bob")];
+    let callers = [amy, connect(&cluster, 1, "chat/room1", "bob")];
     hears(&callers[0], "joined \"bob\"");
     callers[0].call("say", ["before".into()]);
     hears(&callers[1], "said 1 \"amy\" \"before\"");
-    let home = home(&served);
-    served.cluster.origins[home].process.kill();
+    let home = home(&cluster);
+    cluster.origins[home].process.kill();
     let first = say_again(&callers[0]);
     // The next home has learned of the other client, too, when that is answered.
     let second = say_again(&callers[1]);
@@ -220,24 +184,24 @@ application.onUnpublish = function(client, stream) {
 
 #[test]
 fn a_script_publishes_what_a_client_publishes_elsewhere() {
-    let served = start(1, 2, &[("mirror", MIRROR)]);
+    let cluster = start(1, 2, &[("mirror", MIRROR)]);
     let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path()).video;
-    let listener = served.connect(0, "mirror", "amy");
+    let listener = connect(&cluster, 0, "mirror", "amy");
     hears(&listener, "connected");
     let urls = [
-        served.cluster.url(1, "mirror", "copy"),
-        served.cluster.url(1, "other", "far"),
+        cluster.url(1, "mirror", "copy"),
+        cluster.url(1, "other", "far"),
     ];
     let viewers =
         urls.map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Legacy, &url, 3600)));
-    let edge = &served.cluster.edges[1];
+    let edge = &cluster.edges[1];
     until("FFmpeg waits for both streams", PLAYER, || {
         let (_, page) = http::get(edge.http, "/metrics").unwrap();
         page.lines().any(|line| line == "selvage_viewers 2")
     });
     let witnesses = [("mirror", "copy"), ("other", "far")]
         .map(|(app, name)| Viewer::play(edge.addr, app, name));
-    let mut raw = Raw::connect(served.cluster.edges[0].addr, "mirror").unwrap();
+    let mut raw = Raw::connect(cluster.edges[0].addr, "mirror").unwrap();
     let stream = raw.create_stream().unwrap();
     assert_eq!(
         raw.publish(stream, "cam").unwrap(),
@@ -326,15 +290,15 @@ fn a_script_asks_a_web_server_and_another_application() {
     });
     let script = CURIOUS.replace("WEB", &host);
     let apps = [("chat", CHAT), ("curious", script.as_str())];
-    let served = start_connected(1, 1, &apps, &host);
-    let amy = served.connect(0, "curious", "amy");
+    let cluster = start_connected(1, 1, &apps, &host);
+    let amy = connect(&cluster, 0, "curious", "amy");
     hears(&amy, "connected");
-    let bob = served.connect(0, "curious", "bob");
+    let bob = connect(&cluster, 0, "curious", "bob");
     until("bob is rejected", SOON, || {
         let heard = bob.heard();
         heard.iter().any(|line| line.starts_with("not connected"))
     });
-    let ann = served.connect(0, "chat/room1", "ann");
+    let ann = connect(&cluster, 0, "chat/room1", "ann");
     hears(&ann, "joined \"ann\"");
     amy.call("relay", ["hello".into()]);
     hears(&ann, "said 1 \"relay\" \"hello\"");
@@ -346,11 +310,11 @@ mod timed {
 
     #[test]
     fn another_origin_continues_an_application_within_seconds() {
-        let mut served = start(3, 1, &[("chat", CHAT)]);
-        let amy = served.connect(0, "chat/room1", "amy");
+        let mut cluster = start(3, 1, &[("chat", CHAT)]);
+        let amy = connect(&cluster, 0, "chat/room1", "amy");
         hears(&amy, "joined \"amy\"");
-        let home = home(&served);
-        served.cluster.origins[home].process.kill();
+        let home = home(&cluster);
+        cluster.origins[home].process.kill();
         let killed = Instant::now();
         say_again(&amy);
         tier::within("the takeover", Duration::from_secs(4), killed.elapsed());

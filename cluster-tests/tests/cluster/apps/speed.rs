@@ -17,9 +17,8 @@ use std::time::{Duration, Instant};
 
 use client::{Connection, Event, Options, Target, Value};
 use selvage_cluster_tests::lab::{Cluster, SOON, http, until};
-use tempfile::TempDir;
 
-use super::APPS;
+use super::with_scripts;
 
 const SCRIPT: &str = "
 var connected = 0, calls = 0;
@@ -42,32 +41,15 @@ const OPEN: usize = 32;
 const CALLS: usize = 500;
 const CONNECTS: usize = 50;
 
-struct Served {
-    cluster: Cluster,
-    _folder: TempDir,
+fn start(edges: usize) -> Cluster {
+    with_scripts(1, edges, &[("chat", SCRIPT)], "", "")
 }
 
-fn start(edges: usize) -> Served {
-    let folder = tempfile::tempdir().unwrap();
-    let apps = folder.path().join("apps");
-    std::fs::create_dir_all(apps.join("chat")).unwrap();
-    std::fs::write(apps.join("chat/main.asc"), SCRIPT).unwrap();
-    let config = folder.path().join("origin.toml");
-    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    Served {
-        cluster: Cluster::start_configured(1, &args, edges, &[]),
-        _folder: folder,
-    }
-}
-
-impl Served {
-    async fn connect(&self, edge: usize, app: &str) -> Connection {
-        let url = format!("rtmp://{}/{app}", self.cluster.edges[edge].addr);
-        let target = Target::connection(&url).unwrap();
-        let options = Options::player().with_args([Value::from("amy")]);
-        Connection::open(&target, &options).await.unwrap()
-    }
+async fn connect(cluster: &Cluster, edge: usize, app: &str) -> Connection {
+    let url = format!("rtmp://{}/{app}", cluster.edges[edge].addr);
+    let target = Target::connection(&url).unwrap();
+    let options = Options::player().with_args([Value::from("amy")]);
+    Connection::open(&target, &options).await.unwrap()
 }
 
 fn setting(name: &str, otherwise: u64) -> u64 {
@@ -124,7 +106,7 @@ async fn call(
 
 /// Calls a method from all connections, each with `at_once` calls open, and prints the figures.
 async fn measure(
-    served: &Served,
+    cluster: &Cluster,
     what: &str,
     method: &'static str,
     clients: usize,
@@ -132,7 +114,7 @@ async fn measure(
 ) {
     let mut connections = Vec::new();
     for client in 0..clients {
-        connections.push(served.connect(client % 2, "chat").await);
+        connections.push(connect(cluster, client % 2, "chat").await);
     }
     let (began, mut all) = (Instant::now(), tokio::task::JoinSet::new());
     for connection in connections {
@@ -163,31 +145,31 @@ fn calls_from_two_edges_are_answered_in_order() {
 
 #[test]
 fn calls_that_change_durable_state_are_answered_in_order() {
-    let served = start(2);
+    let cluster = start(2);
     run(async {
         for (what, method) in [("plain", "next"), ("durable", "nextDurable")] {
-            measure(&served, what, method, 1, 1).await;
-            measure(&served, what, method, 2 * CLIENTS, OPEN).await;
+            measure(&cluster, what, method, 1, 1).await;
+            measure(&cluster, what, method, 2 * CLIENTS, OPEN).await;
         }
-        let mut connection = served.connect(0, "chat").await;
+        let mut connection = connect(&cluster, 0, "chat").await;
         connection.session().call("fill", []).unwrap();
         answer(&mut connection).await;
-        measure(&served, "durable of 50 kB", "nextDurable", 1, 1).await;
+        measure(&cluster, "durable of 50 kB", "nextDurable", 1, 1).await;
     });
 }
 
 #[test]
 fn a_script_decides_about_every_client() {
-    let served = start(1);
+    let cluster = start(1);
     let until = Instant::now() + 2 * duration();
     let (mut asked, mut plain, counted) = run(async {
         // The instance stays.
-        let mut first = served.connect(0, "chat").await;
+        let mut first = connect(&cluster, 0, "chat").await;
         let (mut asked, mut plain) = (Vec::new(), Vec::new());
         while asked.len() < CONNECTS || Instant::now() < until {
             for (app, times) in [("chat", &mut asked), ("live", &mut plain)] {
                 let began = Instant::now();
-                let connection = served.connect(0, app).await;
+                let connection = connect(&cluster, 0, app).await;
                 times.push(began.elapsed());
                 connection.close().await.unwrap();
             }
@@ -204,14 +186,14 @@ fn a_script_decides_about_every_client() {
 
 #[test]
 fn idle_instances_are_small() {
-    let served = start(1);
-    let origin = &served.cluster.origins[0];
+    let cluster = start(1);
+    let origin = &cluster.origins[0];
     let count = setting("SELVAGE_APP_INSTANCES", 50);
-    run(async { drop(served.connect(0, "chat/first").await) });
+    run(async { drop(connect(&cluster, 0, "chat/first").await) });
     let before = origin.process.resident();
     run(async {
         for instance in 0..count {
-            let connection = served.connect(0, &format!("chat/{instance}")).await;
+            let connection = connect(&cluster, 0, &format!("chat/{instance}")).await;
             connection.close().await.unwrap();
         }
     });

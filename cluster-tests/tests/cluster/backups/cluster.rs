@@ -5,13 +5,14 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::api::{READ_TOKEN, len};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::numbered::{self, Encoder, SHORT, frames_of};
 use selvage_cluster_tests::lab::origins::{command, until_voters};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Viewer, ports, stays, until, until_ok};
+use selvage_cluster_tests::lab::{
+    Api, Cluster, PLAYER, Process, SOON, Viewer, ports, stays, until, until_ok,
+};
 use serde_json::{Value, json};
-
-use crate::product::site::{Api, READ_TOKEN, Site, TOKEN, len};
 
 const SCRIPT: &str = "application.onConnect = function () { return true; };
 Client.prototype.save = function (text) {
@@ -25,13 +26,6 @@ fn run(words: &str) -> String {
     done.well(words).stdout
 }
 
-fn admin(node: &mut Node) -> Api {
-    Api {
-        addr: node.process.listening(&node.id, "admin"),
-        token: TOKEN.to_owned(),
-    }
-}
-
 /// Sets a flag when the test ends or fails.
 struct Stop<'a>(&'a AtomicBool);
 
@@ -43,9 +37,9 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paused_pushes() {
-    let mut site = Site::start_with(3, 1, "[jobs]\nhosts = ['*']\n");
+    let mut site = Cluster::plan(3, 1).with("[jobs]\nhosts = ['*']\n").start();
     let (folder, edge) = (site.folder.path().display().to_string(), site.public(0));
-    let api = site.edges[0].clone();
+    let api = site.edges[0].api();
     let destination = TcpListener::bind((ports::host(), 0)).unwrap();
     destination.set_nonblocking(true).unwrap();
     let url = format!("rtmp://{}/live/x", destination.local_addr().unwrap());
@@ -93,7 +87,7 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
             it.go_on(1);
             Viewer::play(edge, "live", &it.name)
         });
-        let first = back_up(&site.origins[1]);
+        let first = back_up(&site.origins[1].api());
         assert_eq!(
             (&first["reused_segments"], &first["files"]),
             (&json!(0), &json!(1)),
@@ -122,10 +116,7 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
         );
         (acknowledged, seen)
     });
-    let reader = Api {
-        token: READ_TOKEN.to_owned(),
-        ..api.clone()
-    };
+    let reader = Api::new(api.addr, READ_TOKEN);
     for request in [
         "POST /backup/state",
         "GET /backup/state?origin=origin-0&id=1&part=0",
@@ -134,8 +125,8 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
         assert_eq!(reader.ask(request).0, 403, "{request}");
     }
 
-    site.cluster.edges.clear();
-    let origins = &mut site.cluster.origins;
+    site.edges.clear();
+    let origins = &mut site.origins;
     origins.iter_mut().for_each(|it| it.process.kill());
     origins.iter().for_each(Node::lose_data);
     // As in Kubernetes: a job fills a new volume, and the origins start in any order with their usual configuration.
@@ -148,9 +139,9 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
     origins.iter_mut().rev().for_each(Node::start_again);
     until_voters(origins, 3, SOON);
     let addrs: Vec<_> = origins.iter().map(|it| it.addr).collect();
-    let mut edge = Node::edge(0, &addrs, &["--config", &format!("{folder}/edge.toml")]);
+    let edge = Node::edge(0, &addrs, &["--config", &format!("{folder}/edge.toml")]);
     until("the edge is ready", SOON, || edge.is_ready());
-    let api = admin(&mut edge);
+    let api = edge.api();
 
     let old = [frames_of(1, SHORT), frames_of(2, SHORT)].concat();
     until_ok(SOON, || numbered::has_frames(edge.addr, "rec-old", &old));

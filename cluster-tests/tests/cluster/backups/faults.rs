@@ -9,7 +9,7 @@ use std::path::Path;
 use selvage_cluster_tests::lab::{Process, SOON, http, ports, until};
 use serde_json::{Value, json};
 
-use super::server::Machine;
+use super::server::{Machine, record, until_has};
 
 impl Machine {
     /// Runs a command that must fail, and returns what it prints.
@@ -36,7 +36,7 @@ fn a_restore_refuses_what_is_not_whole_and_replaces_nothing() {
     let machine = Machine::new(None);
     let server = machine.serve("selvage-data");
     let backup = |words: &str| format!("backup {words} --admin {}", server.api.addr);
-    server.record("a", 1);
+    record(&server, "a", 1);
     machine.json(&backup("full.tar"));
     let full = fs::read(machine.path("full.tar")).unwrap();
     let mode = fs::metadata(machine.path("full.tar"))
@@ -45,7 +45,7 @@ fn a_restore_refuses_what_is_not_whole_and_replaces_nothing() {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
     machine.refuses(&backup("full.tar"), "it exists");
-    server.record("b", 2);
+    record(&server, "b", 2);
     let next = machine.json(&backup("next.tar --base full.tar"));
     assert_eq!(
         (&next["reused_segments"], &next["bases"]),
@@ -94,7 +94,7 @@ fn a_restore_refuses_what_is_not_whole_and_replaces_nothing() {
     machine.refuses("restore moved.tar", "a running server");
     machine.json("restore next.tar --base moved.tar --data new");
     machine.refuses("restore moved.tar --data new", "not empty");
-    machine.serve("new").until_has(&[("a", 1), ("b", 2)]);
+    until_has(&machine.serve("new"), &[("a", 1), ("b", 2)]);
 
     let folder = machine.path("selvage-data/origin-0/recordings/live/_definst_/a");
     let segment = folder.join(&names(&folder)[0]);

@@ -4,14 +4,16 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::minio::Minio;
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, numbered, until, until_costly};
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, Process, SOON, Server, numbered, until, until_costly,
+};
 use serde_json::{Value, json};
 
-use super::server::{Machine, Server};
-use crate::product::site::{Plan, len};
+use super::server::{Machine, record, until_has};
 
 const FOLDER: &str = "selvage-data/origin-0/recordings";
 
@@ -37,25 +39,18 @@ impl Machine {
     }
 }
 
-impl Server {
-    /// Waits until exactly these recordings have the problem `recording_missing`.
-    #[track_caller]
-    fn until_lacks(&self, streams: &[&str]) {
-        self.api.until("/problems", |it| {
-            let all = it["problems"].as_array().into_iter().flatten();
-            let missing = all.filter(|it| it["code"] == "recording_missing");
-            let mut names: Vec<_> = missing
-                .filter_map(|it| it["subject"]["name"].as_str())
-                .collect();
-            names.sort_unstable();
-            names == streams
-        });
-    }
-
-    fn stop(mut self) {
-        self.process.terminate();
-        self.process.wait(SOON);
-    }
+/// Waits until exactly these recordings have the problem `recording_missing`.
+#[track_caller]
+fn until_lacks(server: &Server, streams: &[&str]) {
+    server.api.until("/problems", |it| {
+        let all = it["problems"].as_array().into_iter().flatten();
+        let missing = all.filter(|it| it["code"] == "recording_missing");
+        let mut names: Vec<_> = missing
+            .filter_map(|it| it["subject"]["name"].as_str())
+            .collect();
+        names.sort_unstable();
+        names == streams
+    });
 }
 
 fn files(folder: &Path) -> Vec<PathBuf> {
@@ -69,8 +64,8 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn a_disk_that_is_not_mounted_is_a_problem_and_backups_keep_what_their_base_has() {
     let machine = Machine::new(None);
     let server = machine.serve("selvage-data");
-    server.record("a", 1);
-    server.record("b", 2);
+    record(&server, "a", 1);
+    record(&server, "b", 2);
     machine.backs_up(&server);
     server.stop();
 
@@ -78,12 +73,12 @@ fn a_disk_that_is_not_mounted_is_a_problem_and_backups_keep_what_their_base_has(
     let server = machine.serve("selvage-data");
     let full = machine.backs_up_a_part(&server, "full.tar");
     assert_eq!((&full["segments"], len(&full["missing"])), (&json!(0), 2));
-    server.until_lacks(&["live/a", "live/b"]);
+    until_lacks(&server, &["live/a", "live/b"]);
     server.stop();
     let server = machine.serve("selvage-data");
-    server.until_lacks(&["live/a", "live/b"]);
+    until_lacks(&server, &["live/a", "live/b"]);
     server.api.must("DELETE /recordings/live/b");
-    server.until_lacks(&["live/a"]);
+    until_lacks(&server, &["live/a"]);
     let next = machine.backs_up_a_part(&server, "backups/");
     assert_eq!((len(&next["missing"]), len(&next["only_in_base"])), (0, 1));
     server.stop();
@@ -93,14 +88,14 @@ fn a_disk_that_is_not_mounted_is_a_problem_and_backups_keep_what_their_base_has(
         1
     );
     let restored = machine.serve("restored");
-    restored.until_has(&[("a", 1)]);
-    restored.until_lacks(&[]);
+    until_has(&restored, &[("a", 1)]);
+    until_lacks(&restored, &[]);
 
     let _may_be_absent = fs::remove_dir_all(machine.path(FOLDER));
     fs::rename(machine.path("disk"), machine.path(FOLDER)).unwrap();
     let server = machine.serve("selvage-data");
-    server.until_has(&[("a", 1)]);
-    server.until_lacks(&[]);
+    until_has(&server, &[("a", 1)]);
+    until_lacks(&server, &[]);
     assert_eq!(machine.backs_up(&server)["segments"], 1);
 }
 
@@ -138,7 +133,7 @@ fn a_file_that_vanishes_between_two_backups_is_missed_until_its_loss_is_accepted
         machine.json("restore backups/ --check")["segments"],
         segments
     );
-    server.until_lacks(&["live/a"]);
+    until_lacks(&server, &["live/a"]);
     machine.backs_up_a_part(&server, "full.tar");
     let id = &server.api.until_recorded("live/a", 1)[0]["id"];
     for words in [
@@ -153,7 +148,7 @@ fn a_file_that_vanishes_between_two_backups_is_missed_until_its_loss_is_accepted
 
     let forget = format!("record forget live/a --admin {}", server.api.addr);
     assert_eq!(machine.json(&forget)["recordings"], 1);
-    server.until_lacks(&[]);
+    until_lacks(&server, &[]);
     machine.backs_up(&server);
     machine.json(&export("accepted.flv"));
 }
@@ -162,7 +157,7 @@ fn a_file_that_vanishes_between_two_backups_is_missed_until_its_loss_is_accepted
 fn what_retention_has_removed_is_not_missed_even_without_the_setting() {
     let machine = Machine::new(None);
     let server = machine.serve("selvage-data");
-    server.record("a", 1);
+    record(&server, "a", 1);
     machine.backs_up(&server);
     server.stop();
     let settings = fs::read(machine.path("selvage.toml")).unwrap();
@@ -175,7 +170,7 @@ fn what_retention_has_removed_is_not_missed_even_without_the_setting() {
 
     fs::write(machine.path("selvage.toml"), settings).unwrap();
     let server = machine.serve("selvage-data");
-    server.until_has(&[]);
+    until_has(&server, &[]);
     assert_eq!(machine.backs_up(&server)["segments"], 0);
 }
 
@@ -183,7 +178,7 @@ fn what_retention_has_removed_is_not_missed_even_without_the_setting() {
 fn a_segment_from_an_unset_clock_gets_its_age_from_the_correction() {
     let machine = Machine::new(None);
     let server = machine.serve("selvage-data");
-    server.record("a", 1);
+    record(&server, "a", 1);
     server.stop();
     // Such a clock has made the name and the time of the file.
     let file = files(&machine.path(FOLDER).join("live/_definst_/a")).remove(0);
@@ -248,25 +243,23 @@ fn an_emptied_bucket_is_a_problem_although_a_lifecycle_rule_is_none() {
 
     store.remove("media/");
     let server = machine.serve("selvage-data");
-    server.until_lacks(&["vod/kept"]);
+    until_lacks(&server, &["vod/kept"]);
     assert_eq!(machine.backs_up_a_part(&server, "backups/")["segments"], 1);
 }
 
 #[test]
 fn an_origin_that_is_away_makes_a_backup_incomplete_and_loses_nothing() {
-    let mut site = Plan {
-        origin_keys: "record.copies = 1\n".to_owned(),
-        ..Plan::of(3, 1)
-    }
-    .start();
+    let mut site = Cluster::plan(3, 1).origin_keys("record.copies = 1").start();
     numbered::record(site.public(0), "rec", "append", 1);
     let has_it = |it: &Node| !numbered::frames_below(&it.data()).is_empty();
-    site.edges[0].until("/recordings", |it| len(&it["recordings"]) == 1);
-    let holder = site.cluster.origins.iter().position(has_it).unwrap();
-    site.cluster.origins[holder].process.kill();
+    site.edges[0]
+        .api()
+        .until("/recordings", |it| len(&it["recordings"]) == 1);
+    let holder = site.origins.iter().position(has_it).unwrap();
+    site.origins[holder].process.kill();
 
     let (api, folder) = (
-        &site.origins[(holder + 1) % 3],
+        &site.origins[(holder + 1) % 3].api(),
         site.folder.path().display(),
     );
     api.until("/backup/streams", |it| len(&it["silent"]) == 1);

@@ -1,58 +1,35 @@
 //! Backups of `selvage serve`, with recordings and backups in MinIO.
 
 use std::fs;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::minio::{Fault, Minio};
 use selvage_cluster_tests::lab::numbered::{self, SHORT, frames_of};
-use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{
-    Finished, PLAYER, Process, SOON, ports, until, until_costly, until_ok,
+    PLAYER, Process, SOON, Server, ServerPlan, until, until_costly, until_ok,
 };
 use serde_json::Value;
-use tempfile::TempDir;
-
-use crate::product::site::{Api, len};
 
 /// The folder in which a server and its commands run.
-pub(super) struct Machine {
-    folder: TempDir,
-    variables: Vec<(&'static str, String)>,
-}
+pub(super) struct Machine(ServerPlan);
 
-pub(super) struct Server {
-    pub process: Process,
-    pub rtmp: SocketAddr,
-    pub api: Api,
+impl std::ops::Deref for Machine {
+    type Target = ServerPlan;
+
+    fn deref(&self) -> &ServerPlan {
+        &self.0
+    }
 }
 
 impl Machine {
     pub(super) fn new(store: Option<&Minio>) -> Self {
-        let this = Self {
-            folder: tempfile::tempdir().unwrap(),
-            variables: store.into_iter().flat_map(Minio::variables).collect(),
-        };
         let bucket = store.map_or("", |_| "record.store = 's3://recordings/media'");
         let config = format!("access.trust_loopback = true\njobs.hosts = ['*']\n{bucket}");
-        fs::write(this.path("selvage.toml"), config).unwrap();
-        this
-    }
-
-    pub(super) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    pub(super) fn command(&self, words: &str) -> Command {
-        let mut command = selvage();
-        command.args(words.split(' ')).envs(self.variables.clone());
-        command.current_dir(&self.folder);
-        command
-    }
-
-    pub(super) fn run(&self, words: &str) -> Finished {
-        Process::spawn(words, &self.command(words)).wait(PLAYER)
+        let mut plan = Server::plan().config(&config);
+        plan.launch.variables = store.into_iter().flat_map(Minio::variables).collect();
+        Self(plan)
     }
 
     #[track_caller]
@@ -62,36 +39,27 @@ impl Machine {
     }
 
     pub(super) fn serve(&self, data: &str) -> Server {
-        let any = ports::any();
-        let words = format!("serve --data {data} --rtmp {any} --http {any} --admin {any}");
-        let mut process = Process::spawn("serve", &self.command(&words));
-        let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-        let token = fs::read_to_string(self.path(data).join("admin.token")).unwrap();
-        let token = token.trim().to_owned();
-        let api = Api { addr, token };
-        Server { process, rtmp, api }
+        self.0.clone().data(data).start()
     }
 }
 
-impl Server {
-    pub(super) fn record(&self, name: &str, session: u32) {
-        numbered::record(self.rtmp, name, "append", session);
-        self.api.until(&format!("/recordings/live/{name}"), |it| {
-            it["recording"] == false
-        });
-    }
+pub(super) fn record(server: &Server, name: &str, session: u32) {
+    numbered::record(server.rtmp, name, "append", session);
+    server.api.until(&format!("/recordings/live/{name}"), |it| {
+        it["recording"] == false
+    });
+}
 
-    /// Waits until it lists and plays exactly these recordings, each with one session.
-    #[track_caller]
-    pub(super) fn until_has(&self, recordings: &[(&str, u32)]) {
-        self.api.until("/recordings", |it| {
-            len(&it["recordings"]) == recordings.len()
+/// Waits until the server lists and plays exactly these recordings, each with one session.
+#[track_caller]
+pub(super) fn until_has(server: &Server, recordings: &[(&str, u32)]) {
+    server.api.until("/recordings", |it| {
+        len(&it["recordings"]) == recordings.len()
+    });
+    for (name, session) in recordings {
+        until_ok(SOON, || {
+            numbered::has_frames(server.rtmp, name, &frames_of(*session, SHORT))
         });
-        for (name, session) in recordings {
-            until_ok(SOON, || {
-                numbered::has_frames(self.rtmp, name, &frames_of(*session, SHORT))
-            });
-        }
     }
 }
 
@@ -112,9 +80,9 @@ fn a_server_is_restored_from_a_bucket_or_a_copy_and_lists_newer_recordings() {
     };
     let mut server = machine.serve("selvage-data");
     server.api.must(r#"POST /jobs {"kind":"push","name":"out","streams":"live/x","url":"rtmp://127.0.0.1:1/a/b"}"#);
-    server.record("a", 1);
+    record(&server, "a", 1);
     until_uploaded("a");
-    server.until_has(&[("a", 1)]);
+    until_has(&server, &[("a", 1)]);
     // A stopped process removes no file while `cp` runs.
     server.process.freeze();
     for name in ["copy", "marked"] {
@@ -150,7 +118,7 @@ fn a_server_is_restored_from_a_bucket_or_a_copy_and_lists_newer_recordings() {
     )
     .unwrap();
     assert_eq!(machine.json(&backup)["reused_segments"], 1);
-    server.record("b", 2);
+    record(&server, "b", 2);
     until_uploaded("b");
     let (token, keys) = (server.api.token.clone(), server.api.must("GET /keys"));
     drop(server);
@@ -160,7 +128,7 @@ fn a_server_is_restored_from_a_bucket_or_a_copy_and_lists_newer_recordings() {
     assert!(fs::read(machine.path("restored/origin-0/apps/notes/large")).unwrap() == large);
     for (data, is_paused) in [("restored", true), ("marked", true), ("copy", false)] {
         let server = machine.serve(data);
-        server.until_has(&[("a", 1), ("b", 2)]);
+        until_has(&server, &[("a", 1), ("b", 2)]);
         assert_eq!(
             (&server.api.token, &server.api.must("GET /keys")),
             (&token, &keys)
@@ -192,7 +160,7 @@ fn uploads_of_the_recorder_and_of_a_backup_outlast_the_errors_that_s3_calls_temp
             .count()
     };
     store.set(Fault::FailUploads);
-    server.record("a", 1);
+    record(&server, "a", 1);
     until_costly("it is uploaded", PLAYER, || store.keys("media/live/").pop());
     assert_eq!(attempts(".flv"), 5);
     assert!(!server.process.stderr().contains("cannot upload"));
@@ -213,13 +181,13 @@ fn uploads_of_the_recorder_and_of_a_backup_outlast_the_errors_that_s3_calls_temp
 fn a_server_plays_what_is_restored_to_the_folder_recordings_of_its_data_folder() {
     let machine = Machine::new(None);
     let server = machine.serve("selvage-data");
-    server.record("a", 1);
+    record(&server, "a", 1);
     machine.json(&format!("backup a.tar --admin {}", server.api.addr));
     fs::create_dir_all(machine.path("mounted/recordings")).unwrap();
     for (data, flags) in [("mounted", ""), ("named", " --recordings named/recordings")] {
         machine.json(&format!("restore a.tar --data {data}{flags}"));
         assert!(machine.path(data).join("recordings/live").is_dir());
-        machine.serve(data).until_has(&[("a", 1)]);
+        until_has(&machine.serve(data), &[("a", 1)]);
     }
     for folder in ["both/recordings", "both/origin-0/recordings"] {
         fs::create_dir_all(machine.path(folder)).unwrap();

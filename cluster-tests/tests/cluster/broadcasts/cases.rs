@@ -8,27 +8,28 @@ use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of, watched};
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::dial;
-use selvage_cluster_tests::lab::{PLAYER, SOON, Viewer, http, until, until_some};
+use selvage_cluster_tests::lab::{Api, Cluster, PLAYER, SOON, Viewer, http, until, until_some};
 use serde_json::{Value, json};
 
 use super::{create, frames_at, segments, send, until_off_air};
-use crate::product::site::{Api, Site};
 
-fn show(site: &Site, session: u32) -> Value {
+fn show(site: &Cluster, session: u32) -> Value {
     let mut encoder = Manual::publish(site.public(0), "choir");
     encoder.send(session, 0..100);
-    let shown = site.edges[0].until("/broadcasts/latest?stream=live/choir", |latest| {
-        latest["state"] == "on_air"
-    });
+    let shown = site.edges[0]
+        .api()
+        .until("/broadcasts/latest?stream=live/choir", |latest| {
+            latest["state"] == "on_air"
+        });
     encoder.finish();
-    until_off_air(&site.edges[0]);
+    until_off_air(&site.edges[0].api());
     shown["id"].clone()
 }
 
 #[test]
 fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
-    let site = Site::start(3, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(3, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     create(api, false);
     let check = show(&site, 1);
     site.command(api, &format!("broadcast visibility choir {check} Hidden"));
@@ -68,8 +69,8 @@ fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
 
 #[test]
 fn a_trim_holds_for_files_segments_and_plays_and_can_be_undone() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     create(api, false);
     show(&site, 1);
     until("the edge has the recording", SOON, || {
@@ -105,8 +106,8 @@ fn a_trim_holds_for_files_segments_and_plays_and_can_be_undone() {
 
 #[test]
 fn the_audience_and_the_events_name_the_broadcast() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     let link = create(api, true);
     let mut encoder = Manual::publish(edge, "choir");
     send(&mut encoder, (edge, &link), 1, 0..100);
@@ -154,8 +155,8 @@ fn the_live_window_of_a_deleted_private_channel_is_not_that_of_its_successor() {
 
 /// `open` makes the channel public, and may end the rehearsal's publish.
 fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
-    let site = Site::start(1, 2);
-    let link = create(&site.edges[0], true);
+    let site = Cluster::plan(1, 2).start();
+    let link = create(&site.edges[0].api(), true);
     let get = |edge: usize, file: &str| {
         http::get_bytes(site.public(edge), &format!("/live/choir/{file}")).unwrap_or_default()
     };
@@ -170,7 +171,7 @@ fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
     let rehearsal = listed(0, &link);
     assert!(!rehearsal.is_empty());
     let mut encoder = Some(encoder);
-    open(&site.edges[0], &mut encoder);
+    open(&site.edges[0].api(), &mut encoder);
     let mut encoder = encoder.unwrap_or_else(|| Manual::publish(site.public(0), "choir"));
 
     let is_over = AtomicBool::new(false);
@@ -205,13 +206,15 @@ fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
 
 #[test]
 fn players_that_join_after_the_channel_has_opened_get_no_earlier_frame() {
-    let site = Site::start(1, 2);
-    let link = create(&site.edges[0], true);
+    let site = Cluster::plan(1, 2).start();
+    let link = create(&site.edges[0].api(), true);
     let mut encoder = Manual::publish(site.public(0), "choir");
     // Only the first edge has the stream.
     let _invited = Viewer::play(site.public(0), "live", &format!("choir?{link}"));
     send(&mut encoder, (site.public(0), &link), 1, 0..95);
-    site.edges[0].must(r#"POST /channels/choir {"private":false}"#);
+    site.edges[0]
+        .api()
+        .must(r#"POST /channels/choir {"private":false}"#);
 
     let is_over = AtomicBool::new(false);
     let shown = std::thread::scope(|scope| {
@@ -230,7 +233,7 @@ fn players_that_join_after_the_channel_has_opened_get_no_earlier_frame() {
                 frames_in(&all)[0]
             })
         });
-        site.edges[0].until("/streams/live/choir", |it| {
+        site.edges[0].api().until("/streams/live/choir", |it| {
             it["viewers"].as_u64() >= Some(5)
         });
         scope.spawn(|| {

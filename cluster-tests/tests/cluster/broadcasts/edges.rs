@@ -8,12 +8,11 @@ use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of, watched};
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{SOON, Viewer, ports, until, until_some};
+use selvage_cluster_tests::lab::{Api, Cluster, SOON, Viewer, ports, until, until_some};
 
 use super::{
     RECORDING, create, frames_at, live_frames, live_segments, segments, send, until_off_air,
 };
-use crate::product::site::{Api, Site};
 
 const FRAMES: u32 = 300;
 
@@ -167,8 +166,8 @@ fn a_private_channel_leaves_an_edge_whose_connections_are_refused() {
 
 #[test]
 fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.origins[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.origins[0].api(), site.public(0));
     create(api, false);
     let get = |name: &str| {
         Request::new("GET", &format!("/live/choir/{name}"))
@@ -198,8 +197,8 @@ fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
 
 #[test]
 fn live_hls_drops_a_broadcast_that_was_closed_on_air_when_its_encoder_goes() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.origins[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.origins[0].api(), site.public(0));
     let link = create(api, false);
     let trim_start = r#"POST /broadcasts/latest/trim?stream=live/choir {"from_ms":3000}"#;
     let cases = [(HIDE, true), (HIDE, false), (trim_start, true)];
@@ -232,21 +231,21 @@ fn live_hls_drops_a_broadcast_that_was_closed_on_air_when_its_encoder_goes() {
 #[test]
 fn a_player_loses_the_segment_that_it_has_loaded() {
     for change in [HIDE, ERASE] {
-        let site = Site::start(1, 1);
-        record(&site.origins[0], site.public(0));
+        let site = Cluster::plan(1, 1).start();
+        record(&site.origins[0].api(), site.public(0));
         let mut player = NetStream::connect(site.public(0));
         player.say("play", &[Amf::text("choir"), Amf::Number(0.0)]);
         player.until("Play.Start");
         player.picture();
-        site.origins[0].must(change);
+        site.origins[0].api().must(change);
         player.until("Play.Failed");
     }
 }
 
 #[test]
 fn a_resumed_download_gets_no_frame_that_was_trimmed_meanwhile() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.origins[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.origins[0].api(), site.public(0));
     record(api, edge);
     let file = || Request::new("GET", &format!("{RECORDING}.flv"));
     let whole = file().send(edge).unwrap();
@@ -296,8 +295,8 @@ mod needs_system {
 
     #[test]
     fn a_folder_that_is_listed_slowly_delays_viewers_and_is_a_problem() {
-        let site = Site::start(1, 1);
-        let (api, edge, origin) = (&site.origins[0], site.public(0), &site.cluster.origins[0]);
+        let site = Cluster::plan(1, 1).start();
+        let (api, edge, origin) = (&site.origins[0].api(), site.public(0), &site.origins[0]);
         let link = create(api, false);
         let mut encoder = Manual::publish(edge, "choir");
         send(&mut encoder, (edge, &link), 1, 0..FRAMES);
@@ -339,18 +338,18 @@ mod timed {
     use std::time::{Duration, Instant};
 
     use super::*;
-    use crate::broadcasts::ids::Server;
+    use crate::broadcasts::ids::Choir;
 
     #[test]
     fn naming_hiding_trimming_and_deleting_take_under_100_ms_in_one_server() {
         let folder = tempfile::tempdir().unwrap();
-        let server = Server::start(folder.path(), "data");
-        server.show(1);
+        let choir = Choir::start(folder.path(), "data");
+        choir.show(1);
         let name = r#"POST /broadcasts/latest?stream=live/choir {"title":"Easter"}"#;
         let trim = r#"POST /broadcasts/latest/trim?stream=live/choir {"from_ms":2000}"#;
         for change in [name, HIDE, trim, DELETE] {
             let began = Instant::now();
-            server.api.must(change);
+            choir.server.api.must(change);
             let took = began.elapsed();
             println!("{took:?}: {change}");
             assert!(took < Duration::from_millis(100), "{took:?}: {change}");

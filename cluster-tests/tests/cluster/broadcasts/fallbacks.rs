@@ -5,11 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_of, watched};
-use selvage_cluster_tests::lab::{PLAYER, Viewer, stays, until, until_some};
+use selvage_cluster_tests::lab::{PLAYER, Server, Viewer, stays, until, until_some};
 use serde_json::Value;
 
 use super::{create, frames_at, live_frames, live_segments, send, send_to, until_off_air};
-use crate::product::serve::Server;
 
 fn start(folder: &Path) -> Server {
     let config = "access.trust_loopback = true\njobs.ffmpeg = '/missing/ffmpeg'";

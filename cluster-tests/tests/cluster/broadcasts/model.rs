@@ -7,18 +7,16 @@ use std::time::Instant;
 
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, frames_in};
-use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Viewer, ports, until};
+use selvage_cluster_tests::lab::{Api, SOON, Server, ServerPlan, Viewer, until};
 use serde_json::json;
 use sim::privacy::{
-    Act, Audience, BATCH, Counts, Frame, Name, RENDITION, Stage, Visibility, judge,
+    Act, Audience, BATCH, Counts, Frame, Name, RENDITION, Subject, Visibility, judge,
 };
 use tempfile::TempDir;
 
 use super::renditions::{RULE, until_known};
 use super::stranger::Stranger;
 use super::{create, frames_at, publish_to_viewer, segments, send_to, until_off_air};
-use crate::product::site::Api;
 
 /// The session of the frames with which a backup encoder shows that it is ready.
 const FILLER: u32 = 999;
@@ -27,7 +25,7 @@ struct Serve {
     folder: TempDir,
     /// Counts the data folders.
     data: u32,
-    running: Option<(Process, SocketAddr, Api, Stranger)>,
+    running: Option<(Server, Stranger)>,
     link: String,
     ticket: Option<String>,
     /// The number of the last backup, and the link that it has.
@@ -79,43 +77,35 @@ impl Serve {
         assert_eq!(self.api().ask("GET /recordings/live/choir_360p").0, 404);
     }
 
-    fn spawn(&self, words: &str) -> Process {
-        Process::spawn(
-            words,
-            selvage().args(words.split(' ')).current_dir(&self.folder),
-        )
+    fn plan(&self) -> ServerPlan {
+        Server::in_folder(self.folder.path()).data(&format!("data-{}", self.data))
     }
 
     fn start(&mut self) {
-        let (any, data) = (ports::any(), self.data);
-        let mut process = self.spawn(&format!(
-            "serve --data data-{data} --rtmp {any} --http {any} --admin {any}"
-        ));
-        let [edge, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-        let token = fs::read_to_string(self.folder.path().join(format!("data-{data}/admin.token")));
-        let api = Api {
-            addr,
-            token: token.unwrap().trim().to_owned(),
-        };
-        api.until("/recordings", |_| true);
-        until_off_air(&api);
-        let stranger = Stranger::at(&mut process);
-        (self.running, self.ticket) = (Some((process, edge, api, stranger)), None);
+        let mut server = self.plan().start();
+        server.api.until("/recordings", |_| true);
+        until_off_air(&server.api);
+        let stranger = Stranger::at(&mut server.process);
+        (self.running, self.ticket) = (Some((server, stranger)), None);
     }
 
     fn kill(&mut self) {
-        if let Some((mut process, ..)) = self.running.take() {
-            process.kill();
+        if let Some((mut server, _)) = self.running.take() {
+            server.process.kill();
         }
         self.encoder = None;
     }
 
     fn edge(&self) -> SocketAddr {
-        self.running.as_ref().unwrap().1
+        self.server().rtmp
+    }
+
+    fn server(&self) -> &Server {
+        &self.running.as_ref().unwrap().0
     }
 
     fn api(&self) -> &Api {
-        &self.running.as_ref().unwrap().2
+        &self.server().api
     }
 
     fn ask(&self, method: &str, (id, _): Name, action: &str, body: &serde_json::Value) {
@@ -163,7 +153,7 @@ fn pairs(frames: Vec<FrameId>) -> impl Iterator<Item = Frame> {
     frames.into_iter().map(|it| (it.session, it.number))
 }
 
-impl Stage for Serve {
+impl Subject for Serve {
     const HAS_OUTAGES: bool = false;
 
     fn act(&mut self, act: Act) {
@@ -218,16 +208,8 @@ impl Stage for Serve {
             ),
             Act::BackUp => {
                 self.backup = (self.backup.0 + 1, self.link.clone());
-                let admin = format!(
-                    "--admin {} --token-file data-{}/admin.token",
-                    self.api().addr,
-                    self.data
-                );
-                let backup = self.spawn(&format!(
-                    "backup backup-{}.tar --no-media {admin}",
-                    self.backup.0
-                ));
-                backup.wait(PLAYER).well("backup");
+                self.server()
+                    .tell(&format!("backup backup-{}.tar --no-media", self.backup.0));
             }
             Act::Restart => {
                 self.kill();
@@ -236,11 +218,11 @@ impl Stage for Serve {
             Act::Restore => {
                 self.kill();
                 (self.data, self.link) = (self.data + 1, self.backup.1.clone());
-                let restore = self.spawn(&format!(
+                let restore = self.plan().run(&format!(
                     "restore backup-{}.tar --data data-{}",
                     self.backup.0, self.data
                 ));
-                let said = restore.wait(PLAYER).well("restore").stdout;
+                let said = restore.well("restore").stdout;
                 assert!(said.contains("are public again"), "{said}");
                 self.start();
             }
@@ -288,7 +270,7 @@ impl Stage for Serve {
     }
 
     fn way_in(&mut self) -> Option<String> {
-        let stranger = &self.running.as_ref().unwrap().3;
+        let stranger = &self.running.as_ref().unwrap().1;
         let has_qualities = !self.api().must("GET /channels/choir")["qualities"].is_null();
         let is_transcoded = has_qualities && self.encoder.is_some();
         let streams = [("choir", is_transcoded), ("choir_360p", false)];
@@ -308,10 +290,10 @@ impl Stage for Serve {
                 "/api/v1/segments/{}?stream=live/choir",
                 name.as_str().unwrap()
             );
-            let request = Request::new("GET", &target)
-                .headers(&[format!("Authorization: Bearer {}", api.token)]);
             pairs(frames_in(
-                &request.send(api.addr).unwrap().into_success().unwrap(),
+                &api.send(Request::new("GET", &target))
+                    .into_success()
+                    .unwrap(),
             ))
         };
         listed["segments"]

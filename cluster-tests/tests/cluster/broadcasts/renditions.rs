@@ -5,11 +5,9 @@ use std::path::Path;
 
 use selvage_cluster_tests::lab::numbered::Manual;
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{SOON, until};
+use selvage_cluster_tests::lab::{Api, SOON, Server, until};
 
 use super::{create, until_off_air};
-use crate::product::serve::Server;
-use crate::product::site::Api;
 
 pub(super) const RULE: &str = "[[renditions]]\nstreams = 'live/*'\nsuffixes = ['_360p']";
 
@@ -19,11 +17,6 @@ fn configure(folder: &Path, rule: &str) {
         format!("access.trust_loopback = true\n{rule}"),
     )
     .unwrap();
-}
-
-fn stop(mut server: Server) {
-    server.process.terminate();
-    server.process.wait(SOON).well("serve");
 }
 
 /// Recording a rendition is refused once the channel has its suffix.
@@ -42,7 +35,7 @@ fn a_rendition_is_not_recorded_and_stays_private_without_its_rule() {
     let server = Server::start(folder.path());
     let link = create(&server.api, true);
     until_known(&server.api);
-    stop(server);
+    server.stop();
 
     configure(folder.path(), "");
     let server = Server::start(folder.path());

@@ -6,11 +6,10 @@ use client::{Connection, Fallback, Options, PlayRequest, Target};
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{PLAYER, Process, until};
+use selvage_cluster_tests::lab::{PLAYER, Process, Server, until};
 use srt::{CallError, Reason};
 
 use super::create;
-use crate::product::serve::Server;
 use crate::srt::caller::Caller;
 use crate::webrtc::caller as webrtc;
 

@@ -3,16 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::field::copy;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, SHORT, frames_in, frames_of, record};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Server, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use crate::product::serve::Server;
-use crate::product::site::len;
 
 /// The broadcasts of the private channel `play`. The hidden one has session 11, and the named one 12 and 13.
 const HIDDEN: u64 = 39;

@@ -4,15 +4,15 @@ mod load;
 
 use std::net::SocketAddr;
 
+use selvage_cluster_tests::lab::access::python;
+use selvage_cluster_tests::lab::api::READ_TOKEN;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::Encoder;
 use selvage_cluster_tests::lab::peer::program;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_costly};
+use selvage_cluster_tests::lab::{Api, Cluster, PLAYER, Process, SOON, until, until_costly};
 use serde_json::{Value, json};
 
 use super::{query_of, view};
-use crate::access::stage::python;
-use crate::product::site::{Api, Plan, READ_TOKEN, Site};
 
 const PATH: &str = "/selvage/chat/live/main";
 
@@ -20,7 +20,7 @@ const SIGNING_SECRET: &str = "the-secret-of-the-members-site-0123456789";
 
 /// The channel `main` with a chat, on air at two edges.
 struct Show {
-    site: Site,
+    site: Cluster,
     key: String,
     encoder: Encoder,
     /// The query of a moderator's link.
@@ -32,14 +32,14 @@ impl Show {
     fn start(origins: usize, settings: &Value) -> Self {
         let tokens = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&tokens, SIGNING_SECRET).unwrap();
-        let mut plan = Plan::of(origins, 2);
-        plan.edge_keys = "http.cdn = true\nlimits.connections_per_second = 0\n".to_owned();
+        let mut plan = Cluster::plan(origins, 2);
+        plan = plan.edge_keys("http.cdn = true\nlimits.connections_per_second = 0\n");
         if settings["admit_tokens"] == true {
             let file = tokens.path();
             plan.tables = format!("[access.tokens]\nkey_file = {file:?}\nabout = ['play']\n");
         }
         let site = plan.start();
-        let api = &site.edges[0];
+        let api = &site.edges[0].api();
         let created = api.must(r#"POST /channels {"name":"main","chat":true,"record":true}"#);
         api.must(&format!("POST /channels/main {settings}"));
         let key = created["key"].as_str().unwrap().to_owned();
@@ -54,8 +54,8 @@ impl Show {
         show
     }
 
-    fn api(&self) -> &Api {
-        &self.site.edges[0]
+    fn api(&self) -> Api {
+        self.site.edges[0].api()
     }
 
     fn preview(&self) -> String {
@@ -123,7 +123,7 @@ impl Show {
 
     /// The bytes of all shared objects at the first origin.
     fn stored_bytes(&self) -> u64 {
-        let origin = self.site.cluster.origins[0].http;
+        let origin = self.site.origins[0].http;
         selvage_cluster_tests::lab::http::metric(origin, "selvage_ledger_object_bytes").unwrap()
     }
 }
@@ -311,10 +311,7 @@ fn a_chat_is_as_private_as_its_broadcast_and_is_exported_and_deleted_with_it() {
     assert_eq!(texts, ["In public", "Among us", "Sound check"]);
     let poll = json!([{"question": "More?", "options": ["Yes", "No"], "votes": [0, 1]}]);
     assert_eq!(show.export(&ids[1])["polls"], poll);
-    let reader = Api {
-        token: READ_TOKEN.to_owned(),
-        ..api.clone()
-    };
+    let reader = Api::new(api.addr, READ_TOKEN);
     assert_eq!(
         reader.ask("GET /broadcasts/latest/chat?stream=live/main").0,
         403
@@ -363,7 +360,7 @@ fn a_chat_survives_a_reconnect_of_the_encoder_and_a_crash_of_the_origin() {
         true
     );
     show.encoder.finish();
-    show.site.cluster.origins[0].restart();
+    show.site.origins[0].restart();
     until("the origin is back", PLAYER, || {
         post(show.site.public(1), &second, "laptop", vote(1)).1["is_counted"] == false
     });

@@ -4,26 +4,25 @@ use std::cell::Cell;
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::{READ_TOKEN, len};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, decode, decode_recording, publish};
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, numbered, ports, until};
+use selvage_cluster_tests::lab::{
+    Api, Cluster, Live, PLAYER, Pace, SOON, Viewer, numbered, ports, until,
+};
 use serde_json::{Value, json};
 
 use super::{png_of, poster_file, query_of, texts, upload, view};
-use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
 
 const TITLE: &str = "Spring concert";
 
 /// Starts one more edge with the site's configuration.
-fn new_edge(site: &Site, number: usize) -> (Node, Api) {
-    let origins: Vec<_> = site.cluster.origins.iter().map(|it| it.addr).collect();
+fn new_edge(site: &Cluster, number: usize) -> (Node, Api) {
+    let origins: Vec<_> = site.origins.iter().map(|it| it.addr).collect();
     let config = site.folder.path().join("edge.toml");
-    let mut node = Node::edge(number, &origins, &["--config", config.to_str().unwrap()]);
-    let api = Api {
-        addr: node.process.listening(&node.id, "admin"),
-        token: TOKEN.to_owned(),
-    };
+    let node = Node::edge(number, &origins, &["--config", config.to_str().unwrap()]);
+    let api = node.api();
     (node, api)
 }
 
@@ -71,14 +70,14 @@ fn until_dismissed(viewer: &Viewer) {
 #[test]
 fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kills() {
     let host = ports::free(1)[0].ip();
-    let plan = Plan {
-        edge_keys: format!("jobs.hosts = ['{host}', '*.youtube.com']\nhttp.console = true\n"),
-        ..Plan::of(3, 2)
-    };
-    let mut site = plan.start();
+    let mut site = Cluster::plan(3, 2)
+        .edge_keys(&format!(
+            "jobs.hosts = ['{host}', '*.youtube.com']\nhttp.console = true"
+        ))
+        .start();
     let turn = Cell::new(0);
     let next = || turn.replace(turn.get() + 1) % 2;
-    let (api, edge) = (|| &site.edges[next()], || site.public(next()));
+    let (api, edge) = (|| site.edges[next()].api(), || site.public(next()));
 
     let created = api().must(r#"POST /channels {"name":"main","record":true}"#);
     assert_eq!(texts(edge(), "")["title"], "");
@@ -86,7 +85,7 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     let settings = json!({"title": TITLE, "off_air_text": "Back\nsoon", "private": true, "keep_seconds": 86_400});
     api().must(&format!("POST /channels/main {settings}"));
     let poster = png_of(200_000);
-    upload(api(), &poster).into_success().unwrap();
+    upload(&api(), &poster).into_success().unwrap();
     shows_nothing(edge(), "", &[403]);
     let [kept, revoked] = ["Class 4b", "Passed on"].map(|label| {
         api().must(&format!(
@@ -111,11 +110,11 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
         "youtube"
     );
     api().must("DELETE /channels/main/destinations/main.youtube");
-    let destination = json!({"url": site.cluster.url(1, "live", "copy")});
+    let destination = json!({"url": site.url(1, "live", "copy")});
     api().must(&format!("POST /channels/main/destinations {destination}"));
 
     let key = created["key"].as_str().unwrap();
-    let encoder = publish(Fixture::H264, &site.cluster.url(next(), "live", key));
+    let encoder = publish(Fixture::H264, &site.url(next(), "live", key));
     api().until("/streams/live/copy", |_| true);
     api().until("/channels/main", |it| {
         it["on_air"]["recording"] == true && it["destinations"][0]["jobs"][0]["state"] == "running"
@@ -176,7 +175,7 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     let before = api().until("/channels/main", |it| it["live"] == false);
     assert_eq!(len(&before["links"]), 2);
 
-    let cluster = &mut site.cluster;
+    let cluster = &mut site;
     for node in cluster.edges.iter_mut().chain(&mut cluster.origins) {
         node.process.kill();
     }
@@ -186,9 +185,7 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     for query in [String::new(), query_of(&kept)] {
         shows_nothing(node.addr, &query, &[503]);
     }
-    site.cluster.origins[1..]
-        .iter_mut()
-        .for_each(Node::start_again);
+    site.origins[1..].iter_mut().for_each(Node::start_again);
     let path = format!("/selvage/poster/live/main?{}", query_of(&kept));
     until("the link works again", SOON, || {
         view(node.addr, &path).body == poster
@@ -230,8 +227,8 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
 
 #[test]
 fn texts_and_posters_have_limits_and_cannot_run_script() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     let script = "\"></title><script>alert(1)</script>";
     let settings =
         json!({"name": "main", "title": script, "description": script, "off_air_text": script});
@@ -281,10 +278,7 @@ fn texts_and_posters_have_limits_and_cannot_run_script() {
     for file in [&svg[..], script.as_bytes(), b"", &png_of((1 << 20) + 1)] {
         assert_eq!(upload(api, file).status, 400);
     }
-    let reader = Api {
-        token: READ_TOKEN.to_owned(),
-        ..api.clone()
-    };
+    let reader = Api::new(api.addr, READ_TOKEN);
     assert_eq!(reader.ask("POST /channels/main/preview").0, 403);
     assert_eq!(
         reader.must("GET /channels/main/poster")["bytes"],
@@ -296,15 +290,15 @@ fn texts_and_posters_have_limits_and_cannot_run_script() {
 
 #[test]
 fn an_edge_of_the_previous_release_keeps_a_private_channel_closed() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     api.must(r#"POST /channels {"name":"main","private":true}"#);
     let link = query_of(&api.must("POST /channels/main/links {}"));
     numbered::record(edge, "main", "append", 1);
     api.until("/recordings/live/main", |it| it["recording"] == false);
     let _live = Live::publish(edge, "live", "main", Pace::real());
 
-    let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[site.cluster.origins[0].addr], &[]);
+    let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[site.origins[0].addr], &[]);
     let recording = |query: &str| view(old.addr, &format!("/recordings/live/main.flv?{query}"));
     until("the link opens the recording", SOON, || {
         recording(&link).status == 200

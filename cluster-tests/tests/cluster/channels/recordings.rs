@@ -3,11 +3,10 @@
 use std::fs;
 use std::path::Path;
 
-use selvage_cluster_tests::lab::{PLAYER, numbered, until, until_ok};
+use selvage_cluster_tests::lab::access::python;
+use selvage_cluster_tests::lab::{PLAYER, Server, numbered, until, until_ok};
 
 use super::server::run;
-use crate::access::stage::python;
-use crate::product::serve::Server;
 
 fn start(folder: &Path, config: &str) -> Server {
     let config = format!("access.trust_loopback = true\n{config}");

@@ -1,28 +1,21 @@
 //! `selvage channel`, at `selvage serve`.
 
-use std::fs;
 use std::path::Path;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, decode, publish};
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Finished, PLAYER, Process, SOON, numbered, until, until_ok};
+use selvage_cluster_tests::lab::server::labelled;
+use selvage_cluster_tests::lab::{
+    Finished, PLAYER, Process, SOON, Server, numbered, until, until_ok,
+};
 use serde_json::{Value, json};
 
 use super::{poster_file, view};
-use crate::product::serve::Server;
-use crate::product::site::len;
 
 pub(super) fn run(folder: &Path, words: &str) -> Finished {
     Process::spawn(words, selvage().args(words.split(' ')).current_dir(folder)).wait(PLAYER)
-}
-
-/// The value in the line of `selvage channel show` that has this label.
-pub(super) fn line<'a>(shown: &'a str, label: &str) -> &'a str {
-    let found = shown.lines().find_map(|it| it.strip_prefix(label));
-    found
-        .unwrap_or_else(|| panic!("no {label}: {shown}"))
-        .trim()
 }
 
 #[test]
@@ -35,7 +28,7 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
     let tell = |words: &str| ask(&format!("channel {words}")).well(words).stdout;
 
     let source = tell("new stage --private --no-record");
-    let (_, stream_id) = line(&source, "SRT").split_once('?').unwrap();
+    let (_, stream_id) = labelled(&source, "SRT").split_once('?').unwrap();
     let mut encoder = Ffmpeg::Modern.command();
     encoder
         .args(["-re", "-stream_loop", "-1", "-i"])
@@ -72,7 +65,7 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
         (409, &json!(server.rtmp.ip()))
     );
     tell(&format!("{camera} --confirm-host"));
-    let key = line(&tell("new copy"), "Stream key").to_owned();
+    let key = labelled(&tell("new copy"), "Stream key").to_owned();
     tell(&format!(
         "destination add choir rtmp://{}/live/{key} --confirm-host",
         server.rtmp
@@ -95,7 +88,7 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
     // The fallback goes on air whenever the camera pauses for 1.3 s.
     let shown = until_ok(SOON, || {
         let shown = tell("show choir");
-        let is_live = line(&shown, "Channel").contains("live");
+        let is_live = labelled(&shown, "Channel").contains("live");
         if is_live { Ok(shown) } else { Err(shown) }
     });
     for (label, expected) in [
@@ -106,7 +99,7 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
         ("Fallback", "choir.fallback"),
         ("Recording", "on; recordings are kept for 90d"),
     ] {
-        assert!(line(&shown, label).contains(expected), "{shown}");
+        assert!(labelled(&shown, label).contains(expected), "{shown}");
     }
     assert!(!shown.contains(&key) && !server.process.stderr().contains(&query[4..]));
     assert_eq!(server.api.ask("GET /recordings/live/stage").0, 404);
@@ -142,61 +135,12 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
 }
 
 #[test]
-fn a_channel_that_plays_its_fallback_is_not_shown_as_live() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = Server::start(folder.path());
-    let ask = |words: &str| {
-        run(
-            folder.path(),
-            &format!("{words} --admin {}", server.api.addr),
-        )
-    };
-    let tell = |words: &str| ask(&format!("channel {words}")).well(words).stdout;
-    let created = tell("new choir --no-record");
-    let url = format!(
-        "rtmp://{}/live/{}",
-        server.rtmp,
-        line(&created, "Stream key")
-    );
-    let refused = ask("channel set choir --keep 0s");
-    assert!(refused.stderr.contains("--no-record"), "{}", refused.stderr);
-    tell("fallback set choir --duration 1h");
-    let until_state = |source: &str, state: &str| {
-        let is_meant = |it: &Value| it["channels"][0]["source"] == source;
-        server.api.until("/channels", is_meant);
-        // A pause of the encoder can put the fallback on air between two commands.
-        until_ok(SOON, || {
-            let (listed, shown) = (tell("list"), tell("show choir"));
-            let has_state = line(&listed, "choir").starts_with(state)
-                && line(&shown, "Channel") == format!("choir (public, {state})");
-            has_state.then_some(()).ok_or(format!("{listed}{shown}"))
-        });
-    };
-    let mut encoder = publish(Fixture::H264, &url);
-    until_state("main", "live");
-    let is_ready = |it: &Value| it["fallback"]["jobs"][0]["state"] == "idle";
-    server.api.until("/channels/choir", is_ready);
-    encoder.kill();
-    until_state("fallback", "fallback");
-    until("doctor names the channel's problem", PLAYER, || {
-        ask("doctor choir").stdout.contains("live/choir")
-    });
-    let _encoder = publish(Fixture::H264, &url);
-    until_state("main", "live");
-}
-
-#[test]
 fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configuration() {
-    let folder = tempfile::tempdir().unwrap();
     // Retention runs as often as the trash is emptied.
     let config = "access.trust_loopback = true\nrecord.keep_trash = '1s'\n\
                   [[record.rules]]\nstreams = ['live/kept', 'live/usual']\nmax_age = '1s'";
-    fs::write(folder.path().join("selvage.toml"), config).unwrap();
-    let Server {
-        api,
-        rtmp,
-        process: _process,
-    } = Server::start(folder.path());
+    let server = Server::with_config(config);
+    let (api, rtmp) = (&server.api, server.rtmp);
     for name in ["kept", "brief", "usual"] {
         api.must(&format!(
             r#"POST /channels {{"name":"{name}","keep_seconds":0}}"#
@@ -228,11 +172,9 @@ fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configur
 
 #[test]
 fn a_private_channel_is_not_deleted_while_that_would_open_a_published_rendition() {
-    let folder = tempfile::tempdir().unwrap();
     let config =
         "access.trust_loopback = true\n[[renditions]]\nstreams = 'live/*'\nsuffixes = ['_360p']";
-    fs::write(folder.path().join("selvage.toml"), config).unwrap();
-    let server = Server::start(folder.path());
+    let server = Server::with_config(config);
     let api = &server.api;
     numbered::record(server.rtmp, "choir_360p", "append", 1);
     let recording = "/recordings/live/choir_360p";

@@ -3,30 +3,27 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{Encoder, FrameId, Manual, RATE, frames_in, watched};
 use selvage_cluster_tests::lab::peer::Ffmpeg;
 use selvage_cluster_tests::lab::{
-    PLAYER, Process, SOON, Viewer, ports, stays, until, until_costly,
+    Api, Cluster, PLAYER, SOON, Server, Viewer, ports, stays, until, until_costly,
 };
 use serde_json::{Value, json};
 
 use super::{query_of, view};
-use crate::product::serve::Server;
-use crate::product::site::{Api, Plan, Site, len};
 
 /// Two edges, and the channel `main`, whose destination is the stream `live/copy` of the same cluster.
-fn site(settings: &Value) -> (Site, String) {
+fn site(settings: &Value) -> (Cluster, String) {
     let host = ports::free(1)[0].ip();
-    let plan = Plan {
-        edge_keys: format!("jobs.hosts = ['{host}']\n"),
-        ..Plan::of(1, 2)
-    };
-    let site = plan.start();
-    let api = &site.edges[0];
+    let site = Cluster::plan(1, 2)
+        .edge_keys(&format!("jobs.hosts = ['{host}']"))
+        .start();
+    let api = &site.edges[0].api();
     let created = api.must(r#"POST /channels {"name":"main","record":true}"#);
     api.must(&format!("POST /channels/main {settings}"));
-    let destination = json!({"name": "copy", "url": site.cluster.url(1, "live", "copy")});
+    let destination = json!({"name": "copy", "url": site.url(1, "live", "copy")});
     api.must(&format!("POST /channels/main/destinations {destination}"));
     (site, created["key"].as_str().unwrap().to_owned())
 }
@@ -54,7 +51,7 @@ fn broadcasts(api: &Api) -> Vec<Value> {
 
 fn rehearse_and_go_live(visibility: &str) {
     let (site, key) = site(&json!({"private": visibility == "private", "rehearsal": true}));
-    let (api, edge) = (&site.edges[1], site.public(1));
+    let (api, edge) = (&site.edges[1].api(), site.public(1));
     let link = query_of(&api.must("POST /channels/main/links {}"));
     let guest = if visibility == "private" {
         link.as_str()
@@ -153,7 +150,7 @@ fn only_previews_get_the_rehearsal_of_a_private_channel() {
 #[test]
 fn a_destination_that_is_off_gets_nothing_and_keeps_its_key() {
     let (site, key) = site(&json!({}));
-    let api = &site.edges[0];
+    let api = &site.edges[0].api();
     let switch = |is_on: bool| {
         api.must(&format!(
             r#"POST /channels/main/destinations/copy {{"on":{is_on}}}"#
@@ -183,32 +180,15 @@ fn a_destination_that_is_off_gets_nothing_and_keeps_its_key() {
     );
 }
 
-fn serve(folder: &std::path::Path, config: &str) -> Server {
-    let config = format!("access.trust_loopback = true\n{config}");
-    std::fs::write(folder.join("selvage.toml"), config).unwrap();
-    Server::start(folder)
-}
-
-/// Runs `selvage channel` with these words.
-fn command(server: &Server, folder: &std::path::Path, words: &str) -> String {
-    let token = folder.join("selvage-data/admin.token");
-    let words = format!(
-        "channel {words} --admin {} --token-file {}",
-        server.api.addr,
-        token.display()
-    );
-    Process::selvage("channel", words.split(' '))
-        .wait(PLAYER)
-        .well(&words)
-        .stdout
+fn serve(config: &str) -> Server {
+    Server::with_config(&format!("access.trust_loopback = true\n{config}"))
 }
 
 #[test]
 fn a_channel_with_a_manual_start_returns_to_its_rehearsal_after_each_broadcast() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = serve(folder.path(), "record.session_gap = '3s'");
+    let server = serve("record.session_gap = '3s'");
     let (api, edge) = (&server.api, server.rtmp);
-    let run = |words| command(&server, folder.path(), words);
+    let run = |words: &str| server.tell(&format!("channel {words}"));
     let is_rehearsal = || api.must("GET /channels/main")["rehearsal"] == true;
     run("set main --manual-start");
     assert!(is_rehearsal());
@@ -243,8 +223,7 @@ fn a_channel_with_a_manual_start_returns_to_its_rehearsal_after_each_broadcast()
 #[test]
 fn ending_a_broadcast_takes_it_off_the_air_at_once_whatever_its_fallback_would_do() {
     for is_covered in [false, true] {
-        let folder = tempfile::tempdir().unwrap();
-        let server = serve(folder.path(), "play.interrupted = '1h'");
+        let server = serve("play.interrupted = '1h'");
         let (api, edge) = (&server.api, server.rtmp);
         api.must(r#"POST /channels/main/fallback {"after_end":true,"always":true}"#);
         let encoder = Encoder::start(edge, "main", "live", 1);
@@ -277,8 +256,7 @@ fn ending_a_broadcast_takes_it_off_the_air_at_once_whatever_its_fallback_would_d
 
 #[test]
 fn the_recording_of_a_show_begins_with_its_first_hls_segment() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = serve(folder.path(), "");
+    let server = serve("");
     let (api, edge) = (&server.api, server.rtmp);
     api.must(r#"POST /channels/main {"rehearsal":true,"record":true}"#);
     let preview = query_of(&api.must("POST /channels/main/preview"));
@@ -354,7 +332,7 @@ fn upload(api: &Api, slot: &str, colour: &str, codec: &str) {
 #[test]
 fn the_poster_is_on_air_before_the_encoder_and_the_picture_after_its_loss() {
     let (site, key) = site(&json!({}));
-    let (api, edge) = (&site.edges[1], site.public(1));
+    let (api, edge) = (&site.edges[1].api(), site.public(1));
     upload(api, "poster", "red", "mjpeg");
     api.must(r#"POST /channels/main/fallback {"picture":true}"#);
     let shown = api.must(r#"POST /channels/main {"starting_soon":true}"#);
@@ -397,19 +375,17 @@ fn the_poster_is_on_air_before_the_encoder_and_the_picture_after_its_loss() {
 
 #[test]
 fn starting_soon_needs_no_rule_outlasts_a_restart_and_ends_without_a_problem() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut server = serve(folder.path(), "");
+    let mut server = serve("");
     upload(&server.api, "poster", "blue", "png");
-    let shown = command(&server, folder.path(), "starting-soon main");
+    let shown = server.tell("channel starting-soon main");
     assert!(shown.contains("(public, starting soon)"), "{shown}");
     until_shows(server.rtmp, "main", 2);
-    server.process.kill();
-    let server = serve(folder.path(), "");
+    server.restart();
     until("the poster is on air again", PLAYER, || {
         state(server.rtmp, "") == "fallback"
     });
     until_shows(server.rtmp, "main", 2);
-    command(&server, folder.path(), "starting-soon main --off");
+    server.tell("channel starting-soon main --off");
     server.api.until("/streams", |it| len(&it["streams"]) == 0);
     stays("the channel is off air", Duration::from_secs(3), || {
         let shown = server.api.must("GET /channels/main");
@@ -419,8 +395,7 @@ fn starting_soon_needs_no_rule_outlasts_a_restart_and_ends_without_a_problem() {
 
 #[test]
 fn starting_soon_is_refused_and_withdrawn_without_ffmpeg() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = serve(folder.path(), "jobs.ffmpeg = '/missing/ffmpeg'");
+    let server = serve("jobs.ffmpeg = '/missing/ffmpeg'");
     let (status, refusal) = server
         .api
         .ask(r#"POST /channels/main {"starting_soon":true}"#);
@@ -436,10 +411,9 @@ fn starting_soon_is_refused_and_withdrawn_without_ffmpeg() {
 
 #[test]
 fn the_fallback_of_another_channel_shows_no_rehearsal() {
-    let folder = tempfile::tempdir().unwrap();
-    let server = serve(folder.path(), "jobs.ffmpeg = '/missing/ffmpeg'");
+    let server = serve("jobs.ffmpeg = '/missing/ffmpeg'");
     let (api, edge) = (&server.api, server.rtmp);
-    command(&server, folder.path(), "rehearse main");
+    server.tell("channel rehearse main");
     api.must(r#"POST /channels {"name":"hall"}"#);
     api.must(r#"POST /channels/hall/fallback {"stream":"live/main"}"#);
     let (main, hall) = (
@@ -455,7 +429,7 @@ fn the_fallback_of_another_channel_shows_no_rehearsal() {
         it["fallback"]["jobs"][0]["error"]["code"] == "absent"
     });
     let rehearsed = main.count();
-    command(&server, folder.path(), "go-live main");
+    server.tell("channel go-live main");
     let borrowed = || watched(&viewer).into_iter().filter(|it| it.session == 1);
     let first = until_costly("the fallback shows the broadcast", PLAYER, || {
         borrowed().min()

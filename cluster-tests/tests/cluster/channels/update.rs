@@ -3,6 +3,7 @@
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::api::TOKEN;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::instances::{self, APP};
@@ -10,12 +11,11 @@ use selvage_cluster_tests::lab::origins::command;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::repeating::Repeating;
 use selvage_cluster_tests::lab::{
-    Live, Pace, Process, SOON, Settings, Viewer, numbered, ports, until, until_ok,
+    Api, Live, Pace, Process, SOON, Settings, Viewer, numbered, ports, until, until_ok,
 };
 use serde_json::{Value, json};
 
 use super::{png_of, query_of, upload, view};
-use crate::product::site::{Api, TOKEN};
 
 const PROTECTED: [&str; 5] = [
     "/live/main.flv",
@@ -109,10 +109,7 @@ fn a_private_channel_stays_closed_and_can_be_changed_at_each_step_of_an_update()
     );
     let token = folder.path().join("token");
     std::fs::write(&token, TOKEN).unwrap();
-    let apis = [0, 1].map(|_| Api {
-        addr: ports::free(1)[0],
-        token: TOKEN.to_owned(),
-    });
+    let apis = [0, 1].map(|_| Api::new(ports::free(1)[0], TOKEN));
     let configs = apis.each_ref().map(|api| {
         Settings::new(&format!(
             "[admin]\nlisten = '{}'\ntoken_file = {token:?}\n",

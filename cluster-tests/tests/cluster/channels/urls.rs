@@ -2,13 +2,12 @@
 
 use std::fs;
 
-use selvage_cluster_tests::lab::Finished;
 use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::server::labelled;
+use selvage_cluster_tests::lab::{Cluster, Finished, Server};
 use serde_json::json;
 
-use super::server::{line, run};
-use crate::product::serve::Server;
-use crate::product::site::{Plan, Site};
+use super::server::run;
 
 const URLS: [&str; 3] = [
     "rtmps://in.example.com:443",
@@ -17,28 +16,26 @@ const URLS: [&str; 3] = [
 ];
 
 /// The edges know only their public port, as in the Helm chart without host names.
-fn unnamed_site() -> Site {
+fn unnamed_site() -> Cluster {
     let edge_keys = "publish.urls = ['rtmps://HOST:443']\n".to_owned();
-    Plan {
-        edge_keys,
-        ..Plan::of(1, 1)
-    }
-    .start()
+    Cluster::plan(1, 1).edge_keys(&edge_keys).start()
 }
 
 /// Adds an edge that has [`URLS`] and the viewers' URL. Its name comes after that of the first edge.
-fn add_named_edge(site: &Site) -> Node {
+fn add_named_edge(site: &Cluster) -> Node {
     let config = site.folder.path().join("named.toml");
     let keys = format!("publish.urls = {URLS:?}\nhttp.public_url = 'https://tv.example.com'");
     fs::write(&config, keys).unwrap();
-    let origin = site.cluster.origins[0].addr;
+    let origin = site.origins[0].addr;
     let edge = Node::edge(1, &[origin], &["--config", config.to_str().unwrap()]);
-    site.origins[0].until("/nodes", |it| it["publish_urls"] == json!(URLS));
+    site.origins[0]
+        .api()
+        .until("/nodes", |it| it["publish_urls"] == json!(URLS));
     edge
 }
 
-fn tell(site: &Site, words: &str) -> Finished {
-    let flags = format!("--admin {} --token-file token", site.origins[0].addr);
+fn tell(site: &Cluster, words: &str) -> Finished {
+    let flags = format!("--admin {} --token-file token", site.origins[0].api().addr);
     run(site.folder.path(), &format!("{words} {flags}")).well(words)
 }
 
@@ -46,7 +43,7 @@ fn tell(site: &Site, words: &str) -> Finished {
 fn commands_print_the_urls_for_encoders_or_say_what_to_set() {
     let site = unnamed_site();
     let shown = tell(&site, "channel new choir").stdout;
-    assert_eq!(line(&shown, "OBS server"), "rtmps://HOST:443/live");
+    assert_eq!(labelled(&shown, "OBS server"), "rtmps://HOST:443/live");
     assert!(!shown.contains(&site.public(0).ip().to_string()), "{shown}");
     assert!(!shown.contains("SRT") && !shown.contains("WHIP"), "{shown}");
     for setting in ["Set publish.urls", "Set http.public_url"] {
@@ -59,7 +56,7 @@ fn commands_print_the_urls_for_encoders_or_say_what_to_set() {
     let _edge = add_named_edge(&site);
     let shown = tell(&site, "channel show choir").stdout;
     assert_eq!(
-        ["Watch", "OBS server", "SRT", "WHIP"].map(|it| line(&shown, it)),
+        ["Watch", "OBS server", "SRT", "WHIP"].map(|it| labelled(&shown, it)),
         [
             "https://tv.example.com/live/choir",
             "rtmps://in.example.com:443/live",
@@ -76,20 +73,18 @@ fn commands_print_the_urls_for_encoders_or_say_what_to_set() {
 
 #[test]
 fn one_server_greets_with_the_url_for_encoders() {
-    let folder = tempfile::tempdir().unwrap();
     let config = "publish.urls = ['srt://a.example.com:1', 'rtmp://in.example.com/']";
-    fs::write(folder.path().join("selvage.toml"), config).unwrap();
-    let printed = Server::start(folder.path()).printed("OBS server");
+    let printed = Server::with_config(config).printed("OBS server");
     assert_eq!(printed.as_deref(), Some("rtmp://in.example.com/live"));
 }
 
 mod needs_system {
     use selvage_cluster_tests::lab::PLAYER;
+    use selvage_cluster_tests::lab::api::TOKEN;
     use selvage_cluster_tests::lab::browser::{browse, until_said};
     use serde_json::json;
 
     use super::{add_named_edge, tell, unnamed_site};
-    use crate::product::site::TOKEN;
 
     #[test]
     fn the_console_shows_the_urls_for_encoders_or_says_what_to_set() {
@@ -99,7 +94,7 @@ mod needs_system {
             env!("CARGO_MANIFEST_DIR"),
             "/tests/cluster/product/browser/urls.js"
         ));
-        let settings = json!({"admin": site.edges[0].addr, "token": TOKEN});
+        let settings = json!({"admin": site.edges[0].api().addr, "token": TOKEN});
         let mut operator = browse(&format!(
             "await require({script})({{ browser, sees, told }}, {settings});"
         ));

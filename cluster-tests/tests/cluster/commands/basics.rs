@@ -13,7 +13,7 @@ fn a_file_is_unchanged_after_publish_and_play() {
 
 #[test]
 fn a_file_is_unchanged_after_publish_and_play_by_rtmfp() {
-    let mut cluster = Cluster::start_lossless(2, 2);
+    let cluster = Cluster::start_lossless(2, 2);
     let urls = [0, 1].map(|edge| format!("rtmfp://{}/live/a", cluster.rtmfp(edge)));
     is_the_same_film(urls);
 }

@@ -1,7 +1,6 @@
 //! The commands of the README and the manual, as written: on a host of its own, where the
 //! documented ports are free.
 
-use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
@@ -11,9 +10,7 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::field::network;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{
-    Cluster, Finished, Live, PLAYER, Pace, Process, SOON, Viewer, http, until, until_costly,
-};
+use selvage_cluster_tests::lab::{Finished, PLAYER, Process, SOON, until, until_costly};
 use tempfile::TempDir;
 
 /// A terminal of a reader, in a folder that contains FILE.flv.
@@ -115,38 +112,6 @@ pub(super) fn until_said(process: &Process, word: &str) {
     until(word, PLAYER, || {
         process.stdout().contains(word) || process.stderr().contains(word)
     });
-}
-
-/// The reference lists what nodes register at their start. This finds a metric that is registered later, or is never set.
-#[test]
-fn nodes_export_exactly_the_metrics_of_the_reference() {
-    let with_streams = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&with_streams, "[metrics]\nstreams = 1\n").unwrap();
-    let config = ["--config", with_streams.path().to_str().unwrap()];
-    let cluster = Cluster::start_configured(1, &config, 1, &config);
-    let live = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
-    let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
-    live.go_on(10);
-    // The viewer must join first, or it may start after the message that the test waits for.
-    until("the viewer has joined", SOON, || viewer.count() > 0);
-    viewer.until_got(&live.sent().pop().unwrap());
-
-    let mut exported = BTreeSet::new();
-    for node in [&cluster.edges[0], &cluster.origins[0]] {
-        let (_, page) = http::get(node.http, "/metrics").unwrap();
-        let types = page.lines().filter_map(|line| line.strip_prefix("# TYPE "));
-        let names = types.filter_map(|line| line.split(' ').next());
-        exported.extend(names.map(str::to_owned));
-    }
-    let page = read("docs/reference/metrics.md");
-    let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
-    let documented = rows.filter_map(|row| row.split('`').next());
-    // No job has failed, so this metric has no series.
-    let documented = documented.filter(|name| *name != "selvage_job_failures_total");
-    assert_eq!(
-        documented.map(str::to_owned).collect::<BTreeSet<_>>(),
-        exported
-    );
 }
 
 mod needs_system {

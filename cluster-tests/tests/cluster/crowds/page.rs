@@ -6,9 +6,7 @@ mod needs_system {
     use selvage_cluster_tests::lab::fixture::Fixture;
     use selvage_cluster_tests::lab::peer::publish;
     use selvage_cluster_tests::lab::webcast::Webcast;
-    use selvage_cluster_tests::lab::{Front, PLAYER, SOON, http, until};
-
-    use crate::product::site::Site;
+    use selvage_cluster_tests::lab::{Cluster, Front, PLAYER, SOON, http, until};
 
     const TOOLS: &str = r##"
         const open = async (url) => {
@@ -64,9 +62,11 @@ mod needs_system {
     fn a_lost_viewer_finds_the_public_channels_and_a_second_device_waits_for_the_first() {
         let rule = "[[access.allow]]\nmay = ['play']\non = 'live/cho*'\n\
             [[access.allow]]\nmay = ['play']\non = 'live/rec'\nkey = 'k'\nat_once = 1\n";
-        let site = Site::start_with(1, 1, rule);
-        site.edges[0].must(r#"POST /channels {"name": "choir", "title": "<b>Choir</b>"}"#);
-        let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+        let site = Cluster::plan(1, 1).with(rule).start();
+        site.edges[0]
+            .api()
+            .must(r#"POST /channels {"name": "choir", "title": "<b>Choir</b>"}"#);
+        let _encoder = publish(Fixture::H264, &site.url(0, "live", "rec"));
         let script = r##"
             for (const path of ["/", "/live/chor"]) {
                 const page = await open(EDGE + path);
@@ -91,8 +91,8 @@ mod needs_system {
 
     #[test]
     fn a_page_that_has_lost_its_server_expects_the_encoder_to_return() {
-        let site = Site::start(1, 1);
-        let mut encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+        let site = Cluster::plan(1, 1).start();
+        let mut encoder = publish(Fixture::H264, &site.url(0, "live", "rec"));
         let script = r##"
             let isCutOff = false;
             // An edge names the publish only after its first frame, so a page may be cut off without knowing it.
@@ -137,8 +137,8 @@ mod needs_system {
 
     #[test]
     fn the_page_starts_hls_js_again_when_it_stands_still_while_the_playlist_grows() {
-        let site = Site::start(1, 1);
-        let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+        let site = Cluster::plan(1, 1).start();
+        let _encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
         let script = r##"
             const page = await open(`${EDGE}/live/a#hls`);
             await plays(page);
@@ -160,9 +160,9 @@ mod needs_system {
 
     #[test]
     fn no_page_says_that_the_broadcast_has_ended_when_its_edge_drains() {
-        let site = Site::start(1, 1);
-        let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
-        let (origins, config) = ([site.cluster.origins[0].addr], Libraries::Absent.config(""));
+        let site = Cluster::plan(1, 1).start();
+        let _encoder = publish(Fixture::H264, &site.url(0, "live", "rec"));
+        let (origins, config) = ([site.origins[0].addr], Libraries::Absent.config(""));
         let args = ["--config", config.to_str().unwrap()];
         let [mut old, mut new] = [1, 2].map(|it| Node::lasting_edge(it, &origins, &args));
         new.process.kill();

@@ -3,27 +3,23 @@
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::peer::publish;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, until, until_ok};
 use serde_json::{Value, json};
 
-use crate::product::site::{Plan, Site};
-
 /// Two edges with `http.cdn`, and the channel `rec`. Returns the channel's key, too.
-fn site(settings: &Value) -> (Site, String) {
-    let plan = Plan {
-        edge_keys: "http.cdn = true\n".into(),
-        ..Plan::of(1, 2)
-    };
-    let site = plan.start();
-    let created = site.edges[0].must(&format!("POST /channels {settings}"));
+fn site(settings: &Value) -> (Cluster, String) {
+    let site = Cluster::plan(1, 2).edge_keys("http.cdn = true").start();
+    let created = site.edges[0]
+        .api()
+        .must(&format!("POST /channels {settings}"));
     (site, created["key"].as_str().unwrap().to_owned())
 }
 
-fn on_air(site: &Site, key: &str) -> Process {
-    publish(Fixture::H264, &site.cluster.url(0, "live", key))
+fn on_air(site: &Cluster, key: &str) -> Process {
+    publish(Fixture::H264, &site.url(0, "live", key))
 }
 
-fn ask(site: &Site, edge: usize, line: &str) -> Response {
+fn ask(site: &Cluster, edge: usize, line: &str) -> Response {
     let (method, target) = line.split_once(' ').unwrap_or(("GET", line));
     let request = Request::new(method, target).headers(&["Accept: text/html, */*"]);
     request.send(site.public(edge)).unwrap()
@@ -34,7 +30,7 @@ fn json_of(response: &Response) -> Value {
 }
 
 #[track_caller]
-fn until_state(site: &Site, query: &str, state: &str) -> Value {
+fn until_state(site: &Cluster, query: &str, state: &str) -> Value {
     until_ok(PLAYER, || {
         let status = json_of(&ask(site, 1, &format!("/selvage/status/live/rec{query}")));
         (status["state"] == state)
@@ -80,8 +76,10 @@ fn a_cache_may_keep_all_that_a_waiting_or_watching_page_asks_for() {
 #[test]
 fn only_public_channels_are_listed() {
     let (site, _) = site(&json!({"name": "rec", "title": "Choir"}));
-    site.edges[0].must(r#"POST /channels {"name": "board", "private": true}"#);
-    let link = site.edges[0].must("POST /channels/board/links {}");
+    site.edges[0]
+        .api()
+        .must(r#"POST /channels {"name": "board", "private": true}"#);
+    let link = site.edges[0].api().must("POST /channels/board/links {}");
     let listed = ask(
         &site,
         0,
@@ -94,7 +92,7 @@ fn only_public_channels_are_listed() {
 #[test]
 fn a_pass_opens_hls_of_its_channel_at_every_edge_and_nothing_else() {
     let (site, key) = site(&json!({"name": "rec", "private": true}));
-    let api = &site.edges[0];
+    let api = &site.edges[0].api();
     api.must(r#"POST /channels {"name": "board", "private": true, "allow_cdn": true}"#);
     let query = |route: &str| {
         let issued = api.must(&format!("POST /channels/rec/{route} {{}}"));
@@ -141,7 +139,7 @@ fn a_pass_opens_hls_of_its_channel_at_every_edge_and_nothing_else() {
         ask(&site, 1, &format!("{pass}live/rec/live.m3u8")).status == 403
     });
     let secret = pass.trim_end_matches('/').rsplit('-').next().unwrap();
-    for edge in &site.cluster.edges {
+    for edge in &site.edges {
         assert!(
             !edge.process.stderr().contains(secret),
             "a log has the pass"
@@ -176,9 +174,11 @@ fn beacons_at_any_edge_add_up_to_the_audience_and_its_stalls() {
         assert_eq!(post(number % 2, watching), 200);
         assert_eq!(post(number % 2, "chance=1&period=60"), 200);
     }
-    let counted = site.edges[0].until("/audience/latest?stream=live/rec", |it| {
-        it["peak"] == 30 && it["playback"].is_object()
-    });
+    let counted = site.edges[0]
+        .api()
+        .until("/audience/latest?stream=live/rec", |it| {
+            it["peak"] == 30 && it["playback"].is_object()
+        });
     let figure = |name: &str| counted["playback"][name].as_f64().unwrap();
     let figures = ["stalls_per_hour", "stalled_percent", "startup_seconds"].map(figure);
     assert_eq!(figures.map(|it| format!("{it:.1}")), ["60.0", "1.0", "1.5"]);

@@ -18,7 +18,7 @@ const DIRECTIONS: [&str; 2] = ["from-group", "into-group"];
 const BRIEF_DRAIN: &str = "drain_grace = '1s'\n";
 
 /// Edges that take no other jobs publish `home` of the group `hall` as `live/home`, and feed that into the group `yard`.
-struct Stage {
+struct ExchangeCluster {
     origins: Vec<Node>,
     edges: Vec<Edge>,
     /// The edge of members and viewers. It is a worker, and has no exchanges.
@@ -41,7 +41,7 @@ struct Audience {
     _members: [Process; 2],
 }
 
-impl Stage {
+impl ExchangeCluster {
     fn start(launch: &Launch, origins: usize) -> Self {
         let [hall, yard] = ["hall", "yard"].map(|name| {
             let made = Process::selvage("make", ["group", "make", name, "--unique"]);
@@ -195,31 +195,31 @@ fn replace(node: &mut Node, launch: &Launch) {
 #[test]
 fn an_exchange_that_fails_at_one_edge_moves_to_another_and_is_listed_as_a_job() {
     let launch = Launch::default();
-    let mut stage = Stage::start(&launch, 1);
+    let mut setup = ExchangeCluster::start(&launch, 1);
     let taken = UdpSocket::bind(ports::any()).unwrap();
-    stage.add_edge(&launch, taken.local_addr().unwrap().port());
-    let failing = stage.until_rule(|it| it["jobs"][0]["failures"].as_u64() > Some(1));
+    setup.add_edge(&launch, taken.local_addr().unwrap().port());
+    let failing = setup.until_rule(|it| it["jobs"][0]["failures"].as_u64() > Some(1));
     let name = failing["name"].as_str().unwrap();
     assert!(name.starts_with("into-group-"), "{failing}");
     assert_eq!(failing["configured"], true);
     assert_eq!(failing["streams"], "live/home");
-    let (_, metrics) = http::get(stage.edges[0].node.http, "/metrics").unwrap();
+    let (_, metrics) = http::get(setup.edges[0].node.http, "/metrics").unwrap();
     let is_counted = |it: &str| it.starts_with("selvage_job_failures_total") && it.contains(name);
     assert!(metrics.lines().any(is_counted), "{metrics}");
-    stage.assert_no_secret(&metrics);
+    setup.assert_no_secret(&metrics);
 
-    stage.add_edge(&launch, 0);
-    let audience = stage.audience();
+    setup.add_edge(&launch, 0);
+    let audience = setup.audience();
     audience.until_served();
-    let jobs = DIRECTIONS.map(|it| stage.until_listed(it)["jobs"][0].clone());
+    let jobs = DIRECTIONS.map(|it| setup.until_listed(it)["jobs"][0].clone());
     assert_eq!(jobs[1]["edge"], "edge-1");
-    stage.until_rule(|it| it["name"] == name && it["jobs"][0]["bytes"].as_u64() > Some(0));
+    setup.until_rule(|it| it["name"] == name && it["jobs"][0]["bytes"].as_u64() > Some(0));
     let running = r#"selvage_jobs{kind="exchange",state="running"}"#;
     let count = |node: &Node| http::metric(node.http, running).unwrap();
-    assert_eq!(stage.edges.iter().map(|it| count(&it.node)).sum::<u64>(), 2);
-    assert_eq!(count(&stage.gateway), 0);
-    for node in stage.edges.iter().map(|it| &it.node).chain(&stage.origins) {
-        stage.assert_no_secret(&node.process.stderr());
+    assert_eq!(setup.edges.iter().map(|it| count(&it.node)).sum::<u64>(), 2);
+    assert_eq!(count(&setup.gateway), 0);
+    for node in setup.edges.iter().map(|it| &it.node).chain(&setup.origins) {
+        setup.assert_no_secret(&node.process.stderr());
     }
 }
 
@@ -234,14 +234,14 @@ fn an_exchange_runs_at_one_edge_during_an_update_that_begins_with_the_origins() 
 }
 
 /// Updates all nodes but the gateway, and checks throughout that no exchange is active twice.
-fn update(phases: [fn(&mut Stage, &Audience); 2]) {
+fn update(phases: [fn(&mut ExchangeCluster, &Audience); 2]) {
     let earlier = Launch::earlier();
-    let mut stage = Stage::start(&earlier, 3);
-    stage.add_edge(&earlier, 0);
-    stage.add_edge(&earlier, 0);
-    let audience = stage.audience();
+    let mut setup = ExchangeCluster::start(&earlier, 3);
+    setup.add_edge(&earlier, 0);
+    setup.add_edge(&earlier, 0);
+    let audience = setup.audience();
     audience.until_served();
-    let admins = [0, 1].map(|it| stage.edges[it].admin);
+    let admins = [0, 1].map(|it| setup.edges[it].admin);
     std::thread::scope(|scope| {
         let (_running, ended) = mpsc::channel::<()>();
         scope.spawn(move || {
@@ -254,41 +254,41 @@ fn update(phases: [fn(&mut Stage, &Audience); 2]) {
             }
         });
         for phase in phases {
-            phase(&mut stage, &audience);
+            phase(&mut setup, &audience);
         }
     });
     for direction in DIRECTIONS {
-        stage.until_listed(direction);
+        setup.until_listed(direction);
     }
 
     // An edge of the previous release can read the plans of a leader that schedules exchanges.
-    let source = format!("rtmp://{}/live/home", stage.gateway.addr);
+    let source = format!("rtmp://{}/live/home", setup.gateway.addr);
     let pull = Settings::new(&format!(
         "[[pull]]\nstreams = 'live/copy'\nurl = '{source}'\n"
     ));
-    let _worker = Node::lasting_edge_as(&earlier, 8, &stage.addrs(), &pull.args());
-    stage.until_rule(|it| it["kind"] == "pull" && it["jobs"][0]["state"] == "running");
+    let _worker = Node::lasting_edge_as(&earlier, 8, &setup.addrs(), &pull.args());
+    setup.until_rule(|it| it["kind"] == "pull" && it["jobs"][0]["state"] == "running");
 }
 
 /// An edge of each release takes the exchanges over from an edge of the other release, and then waits beside one.
-fn update_edges(stage: &mut Stage, audience: &Audience) {
+fn update_edges(setup: &mut ExchangeCluster, audience: &Audience) {
     let (earlier, current) = (Launch::earlier(), Launch::default());
     for (edge, launch) in [(0, &current), (1, &earlier), (0, &current), (1, &current)] {
-        replace(&mut stage.edges[edge].node, launch);
+        replace(&mut setup.edges[edge].node, launch);
         audience.until_served();
         for direction in DIRECTIONS {
-            stage.until_active(direction);
+            setup.until_active(direction);
         }
     }
-    stage.until_rule(|it| it["name"] == "listed");
+    setup.until_rule(|it| it["name"] == "listed");
 }
 
-fn update_origins(stage: &mut Stage, audience: &Audience) {
-    for origin in 0..stage.origins.len() {
-        replace(&mut stage.origins[origin], &Launch::default());
+fn update_origins(setup: &mut ExchangeCluster, audience: &Audience) {
+    for origin in 0..setup.origins.len() {
+        replace(&mut setup.origins[origin], &Launch::default());
         audience.until_served();
         for direction in DIRECTIONS {
-            stage.until_active(direction);
+            setup.until_active(direction);
         }
     }
 }

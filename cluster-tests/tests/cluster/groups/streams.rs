@@ -25,13 +25,13 @@ use selvage_cluster_tests::lab::{
 use tempfile::TempDir;
 
 /// A cluster that feeds `live/film` into a group, and publishes the group's `home` as `live/home`, which it records.
-struct Stage {
+struct GroupCluster {
     cluster: Cluster,
     spec: String,
     folder: TempDir,
 }
 
-impl Stage {
+impl GroupCluster {
     fn set(edges: usize) -> Self {
         Self::with(edges, 0, "")
     }
@@ -152,15 +152,15 @@ fn source() -> Decoded {
 #[test]
 fn members_play_what_an_encoder_publishes_by_rtmp() {
     let free = ports::free(1)[0];
-    let mut stage = Stage::with(2, free.port(), "");
+    let mut setup = GroupCluster::with(2, free.port(), "");
     until("the member has the port that is configured", SOON, || {
         UdpSocket::bind(free).is_err()
     });
-    let players = [0, 1, 2].map(|number| stage.player(number % 2, &format!("{number}.flv")));
+    let players = [0, 1, 2].map(|number| setup.player(number % 2, &format!("{number}.flv")));
     for (player, _) in &players {
         player.until_waiting();
     }
-    let url = stage.cluster.url(0, "live", "film");
+    let url = setup.cluster.url(0, "live", "film");
     peer::publish_once(Fixture::H264, &url)
         .wait(PLAYER)
         .well("the encoder");
@@ -169,29 +169,29 @@ fn members_play_what_an_encoder_publishes_by_rtmp() {
         player.wait(PLAYER).well("a player");
         assert_eq!(peer::decode_file(Ffmpeg::Legacy, &file), source);
     }
-    for edge in &stage.cluster.edges {
+    for edge in &setup.cluster.edges {
         let log = edge.process.stderr() + &edge.process.stdout();
-        assert!(!log.contains(&stage.spec[..40]), "the groupspec is secret");
+        assert!(!log.contains(&setup.spec[..40]), "the groupspec is secret");
     }
 }
 
 #[test]
 fn rtmp_and_hls_play_what_a_member_publishes() {
-    let mut stage = Stage::set(2);
+    let mut setup = GroupCluster::set(2);
     let words = ["publish", "--loop"];
-    let _publisher = stage.member(1, &words, &Fixture::H264.path(), "home");
+    let _publisher = setup.member(1, &words, &Fixture::H264.path(), "home");
     let source = source();
-    let witness = Viewer::play(stage.cluster.edges[0].addr, "live", "home");
+    let witness = Viewer::play(setup.cluster.edges[0].addr, "live", "home");
     until("the stream is on air", PLAYER, || witness.count() > 0);
     // The witness is the only client over RTMP: the edge publishes without a session.
-    let sessions = |edge| stage.metric(edge, "selvage_connections{protocol=\"rtmp\"}");
+    let sessions = |edge| setup.metric(edge, "selvage_connections{protocol=\"rtmp\"}");
     assert_eq!([sessions(0), sessions(1)], [1, 0]);
-    let other = 1 - stage.edge_for("live/home");
+    let other = 1 - setup.edge_for("live/home");
     let hls = format!(
         "http://{}/live/home/index.m3u8",
-        stage.cluster.edges[other].addr
+        setup.cluster.edges[other].addr
     );
-    let players = [stage.cluster.url(0, "live", "home"), hls]
+    let players = [setup.cluster.url(0, "live", "home"), hls]
         .map(|url| std::thread::spawn(move || peer::decode(Ffmpeg::Legacy, &url, 8)));
     for player in players {
         let played = player.join().unwrap();
@@ -202,13 +202,13 @@ fn rtmp_and_hls_play_what_a_member_publishes() {
 
 /// The edge that feeds a member ends. Returns for how long the member gets nothing.
 fn replace_feeder(end: fn(&mut Process), for_origins: &str) -> Duration {
-    let mut stage = Stage::with(3, 0, for_origins);
-    let feeder = stage.edge_for("live/film");
+    let mut setup = GroupCluster::with(3, 0, for_origins);
+    let feeder = setup.edge_for("live/film");
     let [near, far] = [1, 2].map(|step| (feeder + step) % 3);
-    let (player, file) = stage.player(near, "film.flv");
-    let mut encoder = peer::publish(Fixture::H264, &stage.cluster.url(far, "live", "film"));
+    let (player, file) = setup.player(near, "film.flv");
+    let mut encoder = peer::publish(Fixture::H264, &setup.cluster.url(far, "live", "film"));
     until("the member plays", PLAYER, || length(&file) > 200_000);
-    end(&mut stage.cluster.edges[feeder].process);
+    end(&mut setup.cluster.edges[feeder].process);
     let (mut played, mut since) = (length(&file), Instant::now());
     let (all, mut pause) = (played + 600_000, Duration::ZERO);
     until("another edge feeds the member", PLAYER, || {
@@ -279,12 +279,12 @@ fn assert_whole(shown: &[Vec<u8>], file: &[Vec<u8>]) -> usize {
 
 /// The edge that publishes what a member publishes in the group ends. Returns for how long viewers get nothing.
 fn replace_publisher(end: fn(&mut Process), for_origins: &str) -> Duration {
-    let mut stage = Stage::with(3, 0, for_origins);
-    let taker = stage.edge_for("live/home");
+    let mut setup = GroupCluster::with(3, 0, for_origins);
+    let taker = setup.edge_for("live/home");
     let [near, far] = [1, 2].map(|step| (taker + step) % 3);
     let words = ["publish", "--loop"];
-    let _publisher = stage.member(near, &words, &Fixture::H264.path(), "home");
-    let viewer = Viewer::play(stage.cluster.edges[far].addr, "live", "home");
+    let _publisher = setup.member(near, &words, &Fixture::H264.path(), "home");
+    let viewer = Viewer::play(setup.cluster.edges[far].addr, "live", "home");
     let file = pictures(&Fixture::H264.path());
     until("the viewer is within a group of pictures", PLAYER, || {
         viewer.look(|seen| {
@@ -293,8 +293,8 @@ fn replace_publisher(end: fn(&mut Process), for_origins: &str) -> Duration {
             seen.media.len() > 300 && number.is_some_and(|number| (8..18).contains(&(number % 25)))
         })
     });
-    end(&mut stage.cluster.edges[taker].process);
-    let old = &mut stage.cluster.edges[taker].process;
+    end(&mut setup.cluster.edges[taker].process);
+    let old = &mut setup.cluster.edges[taker].process;
     until("the edge has ended", PLAYER, || old.ended().is_some());
     let seen = viewer.count();
     until("another edge publishes the stream", PLAYER, || {
@@ -318,9 +318,9 @@ fn replace_publisher(end: fn(&mut Process), for_origins: &str) -> Duration {
     let times: Vec<_> = shown.iter().map(|it| it.time).collect();
     assert!(times.is_sorted_by(|one, next| one < next), "{times:?}");
 
-    let name = stage.cluster.edges[far].id.clone();
-    let admin = stage.cluster.edges[far].process.listening(&name, "admin");
-    let copy = stage.path("recorded.flv");
+    let name = setup.cluster.edges[far].id.clone();
+    let admin = setup.cluster.edges[far].process.listening(&name, "admin");
+    let copy = setup.path("recorded.flv");
     until_costly("the recording has all that was shown", PLAYER, || {
         let mut export = selvage();
         export.args([
@@ -397,23 +397,23 @@ mod timed {
     async fn the_upload_does_not_grow_with_the_audience() {
         /// The bytes of the stream during which the upload is measured.
         const MEASURED: u64 = 500_000;
-        let mut stage = tokio::task::block_in_place(|| Stage::set(3));
-        let spec: GroupSpec = stage.spec.parse().unwrap();
+        let mut setup = tokio::task::block_in_place(|| GroupCluster::set(3));
+        let spec: GroupSpec = setup.spec.parse().unwrap();
         let doors: Vec<_> = (0..3)
-            .map(|edge| stage.door(edge, "").trim_end_matches('/').to_owned())
+            .map(|edge| setup.door(edge, "").trim_end_matches('/').to_owned())
             .collect();
         let mut viewers = Vec::new();
         for number in 0..members() {
             viewers.push(view(&doors[number % 3], &spec).await);
         }
-        let url = stage.cluster.url(0, "live", "film");
+        let url = setup.cluster.url(0, "live", "film");
         let _encoder = tokio::task::block_in_place(|| peer::publish(Fixture::H264, &url));
         let played = || viewers.iter().map(|bytes| bytes.load(Relaxed));
         until_async("all members play", PLAYER, || {
             played().all(|bytes| bytes > 200_000)
         })
         .await;
-        let sent = || -> u64 { (0..3).map(|edge| stage.metric(edge, SENT)).sum() };
+        let sent = || -> u64 { (0..3).map(|edge| setup.metric(edge, SENT)).sum() };
         let (before, sent_before) = (played().collect::<Vec<_>>(), sent());
         until_async("half of the members have played enough", PLAYER, || {
             let enough = played()

@@ -4,12 +4,11 @@ use std::io::{Read as _, Write as _};
 use std::ops::Range;
 
 use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::playlists::segments;
 use selvage_cluster_tests::lab::raw::dial;
 use selvage_cluster_tests::lab::{
     Cluster, Live, PLAYER, Pace, Viewer, http, peer, until, until_some,
 };
-
-use crate::jobs::stage::segments;
 
 /// How many files in memory, or pipes, a process has open by exactly one descriptor. A pipe with both ends open holds no segment.
 fn holders(process: u32, kind: &str) -> usize {

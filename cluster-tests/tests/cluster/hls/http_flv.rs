@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpStream};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::browser::Browser;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish, publish_fast};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, publish};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, until};
 
 /// An edge that serves streams over HTTP, beside those of the cluster.
@@ -26,53 +26,6 @@ fn status(addr: SocketAddr, path: &str) -> String {
     let mut line = [0; 12];
     socket.read_exact(&mut line).unwrap();
     String::from_utf8_lossy(&line).into_owned()
-}
-
-/// FFmpeg decodes a hundred pictures.
-fn play(url: &str) {
-    let mut player = program("ffmpeg", "ffmpeg");
-    player.args(["-v", "warning", "-nostdin", "-i", url]);
-    player.args(["-map", "0:v", "-map", "0:a", "-frames:v", "100"]);
-    player.args(["-f", "framecrc", "-"]);
-    let said = Process::spawn(&format!("ffmpeg playing {url}"), &player).wait(PLAYER);
-    let lines = || said.stdout.lines();
-    let pictures = lines().filter(|line| line.starts_with("0,")).count();
-    assert_eq!(pictures, 100, "{}", said.stderr);
-    assert!(lines().any(|line| line.starts_with("1,")));
-    assert_eq!(said.stderr, "", "nothing to complain about");
-}
-
-#[test]
-fn ffmpeg_plays_over_http_at_every_port_what_another_edge_receives() {
-    let cluster = Cluster::start(1, 1);
-    let mut edge = edge(&cluster);
-    let _publisher = publish_fast(
-        Fixture::H264,
-        &format!("rtmp://{}/live/a", cluster.edges[0].addr),
-    );
-    let rtmps = edge.process.listening("edge-9", "rtmps");
-    play(&format!("http://{}/live/a.flv", edge.http));
-    play(&format!("http://{}/live/a.flv", edge.addr));
-    play(&format!("https://{rtmps}/live/a.flv"));
-    // The port still is for RTMP, and for more viewers than the port of probes has room for.
-    play(&format!("rtmp://{}/live/a", edge.addr));
-    let viewers: Vec<_> = (0..60)
-        .map(|_| {
-            let mut socket = TcpStream::connect(edge.addr).unwrap();
-            write!(socket, "GET /live/a.flv HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
-            socket
-        })
-        .collect();
-    for mut viewer in viewers {
-        let mut line = [0; 12];
-        viewer.read_exact(&mut line).unwrap();
-        assert_eq!(&line, b"HTTP/1.1 200");
-    }
-    let metrics = http::get(edge.http, "/metrics").unwrap().1;
-    assert!(
-        metrics.contains("selvage_connections_total{protocol=\"https\"} 1"),
-        "{metrics}"
-    );
 }
 
 #[test]

@@ -10,16 +10,15 @@ use parking_lot::Mutex;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::feed::tags;
 use selvage_cluster_tests::lab::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::variants;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
 use selvage_cluster_tests::lab::settings::Settings;
 use selvage_cluster_tests::lab::valve::Valve;
-use selvage_cluster_tests::lab::{Cadence, PLAYER, SOON, http, ports, stays, until};
+use selvage_cluster_tests::lab::{Cadence, Cluster, PLAYER, SOON, http, ports, stays, until};
 use serde_json::Value;
-
-use super::stage::{Site, encoder, variants, with_ffmpeg};
-use crate::product::site::Plan;
 
 /// An HTTP server with the cameras `real*`. It answers 404 for `gone`, and never answers for other names.
 struct Recorder {
@@ -69,7 +68,7 @@ impl Recorder {
     }
 
     /// A worker with 512 MiB, and the rule `cams` for this source.
-    fn site(&self) -> Site {
+    fn site(&self) -> Cluster {
         let rule = format!(
             "hosts = ['*']\n[[pull]]\nname = 'cams'\nstreams = 'cams/*'\nurl = 'http://{}/{{name}}'\non_demand = true\n",
             self.addr
@@ -78,13 +77,12 @@ impl Recorder {
     }
 }
 
-fn small_site(rules: &str) -> Site {
-    let plan = Plan {
-        origin_keys: "problems.stall = '2s'\n".to_owned(),
-        edge_keys: "problems.stall = '2s'\nlimits.memory = 536870912\n".to_owned(),
-        ..Plan::of(1, 1)
-    };
-    plan.with(&(with_ffmpeg() + rules)).start()
+fn small_site(rules: &str) -> Cluster {
+    Cluster::plan(1, 1)
+        .origin_keys("problems.stall = '2s'")
+        .edge_keys("problems.stall = '2s'\nlimits.memory = 536870912")
+        .with(&(with_ffmpeg() + rules))
+        .start()
 }
 
 /// Plays live streams on one connection, without waiting for the answers.
@@ -99,7 +97,7 @@ fn play(raw: io::Result<Raw>, names: impl IntoIterator<Item = String>) -> Raw {
 }
 
 /// Asks for 4,096 invented names from one address, and waits until the scheduler holds some back.
-fn flood(site: &Site) -> Vec<Raw> {
+fn flood(site: &Cluster) -> Vec<Raw> {
     let connection = |number: usize| {
         let names = (0..128).map(|it| format!("invented-{number}-{it}"));
         play(Raw::connect_from_elsewhere(site.public(0), "cams"), names)
@@ -115,13 +113,18 @@ fn flood(site: &Site) -> Vec<Raw> {
 
 /// The cause of the first problem with this code.
 #[track_caller]
-fn until_problem(site: &Site, code: &str, subject: &str) -> String {
+fn until_problem(site: &Cluster, code: &str, subject: &str) -> String {
     let find = |all: &Value| {
         let mut problems = all["problems"].as_array()?.iter();
         let found = problems.find(|it| it["code"] == code && it.to_string().contains(subject))?;
         Some(found["cause"].to_string())
     };
-    find(&site.edges[0].until("/problems", |it| find(it).is_some())).unwrap()
+    find(
+        &site.edges[0]
+            .api()
+            .until("/problems", |it| find(it).is_some()),
+    )
+    .unwrap()
 }
 
 #[test]
@@ -164,7 +167,7 @@ fn a_source_that_answers_404_is_asked_with_a_back_off_that_outlasts_its_viewer()
 fn a_wall_of_fifty_cameras_comes_up_for_one_address() {
     let site = small_site("hosts = ['*']\n");
     publish(&site, "a", video("160x120"));
-    let source = site.cluster.url(0, "live", "a?camera={name}");
+    let source = site.url(0, "live", "a?camera={name}");
     site.cli(&format!("pull add wall/* {source} --on-demand --name wall"))
         .well("pull add");
     let names = (0..50).map(|it| it.to_string());
@@ -196,7 +199,7 @@ fn video(size: &str) -> [Vec<u8>; 2] {
 }
 
 /// Publishes two key frames a second, until the test ends. A test can replace the sequence header and the frame.
-fn publish(site: &Site, name: &str, video: [Vec<u8>; 2]) -> Arc<Mutex<[Vec<u8>; 2]>> {
+fn publish(site: &Cluster, name: &str, video: [Vec<u8>; 2]) -> Arc<Mutex<[Vec<u8>; 2]>> {
     let mut raw = Raw::connect(site.public(0), "live").unwrap();
     let stream = raw.create_stream().unwrap();
     raw.publish(stream, name).unwrap();
@@ -317,10 +320,10 @@ mod timed {
     fn a_new_push_starts_within_2_s_during_a_flood_of_invented_names() {
         let recorder = Recorder::start();
         let site = recorder.site();
-        let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
-        site.edges[0].until("/streams/live/a", |_| true);
+        let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
+        site.edges[0].api().until("/streams/live/a", |_| true);
         let _flood = flood(&site);
-        let (began, copy) = (Instant::now(), site.cluster.url(0, "copy", "a"));
+        let (began, copy) = (Instant::now(), site.url(0, "copy", "a"));
         site.cli(&format!("push add live/a {copy} --name copy"))
             .well("push add");
         site.until_running("copy");

@@ -1,15 +1,15 @@
 //! Cameras that FFmpeg reads, and the checks that hold for them.
 
 use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::jobs::with;
 use selvage_cluster_tests::lab::mediamtx::{MediaMtx, PASSWORD};
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::rtsp::{Habit, LOGIN, RtspCamera, Script};
-use selvage_cluster_tests::lab::{PLAYER, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, until};
 
 use super::pull::{plays_with_audio, pull};
 use super::rtsp::shows;
-use super::stage::{Site, encoder, with};
 
 /// FFmpeg takes over from our own reader, and is the first choice after a restart.
 fn is_read_by_ffmpeg(habit: Habit, ffmpeg: Ffmpeg) {
@@ -32,7 +32,9 @@ fn read_twice(habit: Habit, ffmpeg: Ffmpeg) -> RtspCamera {
         ..Script::default()
     });
     let url = format!("rtsp://{LOGIN}@{}/door", camera.addr);
-    let site = Site::start_with(1, 1, &(with(ffmpeg) + &pull("door", "live/door", &url, "")));
+    let site = Cluster::plan(1, 1)
+        .with(&(with(ffmpeg) + &pull("door", "live/door", &url, "")))
+        .start();
     until("a session lasts", PLAYER, || camera.count("kept door") > 0);
     let sessions = camera.count("PLAY door");
     assert!(shows(&site, "door", Fixture::H264, 2).audio.len() >= 60);
@@ -83,7 +85,9 @@ fn ffmpeg_gets_its_turn_when_announced_video_never_comes() {
         &format!("rtsp://{}/door", camera.addr),
         "",
     );
-    let site = Site::start_with(1, 1, &(with(Ffmpeg::Legacy) + &rule));
+    let site = Cluster::plan(1, 1)
+        .with(&(with(Ffmpeg::Legacy) + &rule))
+        .start();
     let why = site.until_error("door", "broken");
     assert!(
         why.ends_with("announces video that gives no frames"),
@@ -112,7 +116,7 @@ fn ffmpeg_stays_within_the_hosts_and_a_wrong_password_is_tried_once_for_each_att
         ..Script::default()
     });
     let hosts = format!("{}hosts = ['{}']\n", with(Ffmpeg::Legacy), camera.addr);
-    let site = Site::start_with(1, 1, &hosts);
+    let site = Cluster::plan(1, 1).with(&hosts).start();
     let wrong = format!("amy:{PLANTED}");
     for (name, login) in [
         ("moved", LOGIN),
@@ -167,7 +171,9 @@ fn rtsps_needs_a_trusted_certificate_and_logs_in_with_a_digest() {
     let url = format!("rtsps://viewer:{password}@{}/live/locked", server.rtsps);
     let ca = format!("ca = {:?}", server.authority());
     let rules = pull("trusted", "live/a", &url, &ca) + &pull("unknown", "live/b", &url, "");
-    let site = Site::start_with(1, 1, &(with(Ffmpeg::Legacy) + &rules));
+    let site = Cluster::plan(1, 1)
+        .with(&(with(Ffmpeg::Legacy) + &rules))
+        .start();
     let why = site.until_error("unknown", "certificate");
     assert!(why.contains("UnknownIssuer"), "{why}");
     site.until_running("trusted");

@@ -4,14 +4,15 @@
 
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::numbered::{Encoder, RATE, describe, watched};
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::variants;
 use selvage_cluster_tests::lab::raw::kind;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Viewer, http, origins, stays, until};
 
 use super::pull::pull;
-use super::stage::{Site, encoder, variants, with_ffmpeg};
 
 fn push(name: &str, streams: &str, url: &str) -> String {
     format!("[[push]]\nname = '{name}'\nstreams = '{streams}'\nurl = '{url}'\n")
@@ -60,11 +61,11 @@ fn without_a_majority_jobs_lose_no_frame_and_open_no_connection_and_afterwards_t
         "[[renditions]]\nname = 'ladder'\nstreams = 'live/v'\n".to_owned(),
         "transcode = [{ name = 'tiny', height = 32, bitrate = '40k' }]\n".to_owned(),
     ];
-    let mut site = Site::start_with(3, 2, &rules.concat());
+    let mut site = Cluster::plan(3, 2).with(&rules.concat()).start();
     let camera = Encoder::start(outside, "camera", "live", 1);
     let publisher = Encoder::start(site.public(1), "a", "live", 2);
     let video = "-re -f lavfi -i testsrc=s=64x64:r=10 -c:v libx264 -preset ultrafast -g 10 -pix_fmt yuv420p";
-    let target = site.cluster.url(0, "live", "v");
+    let target = site.url(0, "live", "v");
     let _video = encoder(Ffmpeg::Legacy, &format!("{video} -f flv {target}"));
     let running = ["out", "back", "ladder"];
     let workers = running.map(|rule| site.until_running(rule));
@@ -83,7 +84,7 @@ fn without_a_majority_jobs_lose_no_frame_and_open_no_connection_and_afterwards_t
     let leader = site.leader();
     let lost = [leader, (leader + 1) % 3];
     for origin in lost {
-        site.cluster.origins[origin].process.kill();
+        site.origins[origin].process.kill();
     }
     let keeps_connections = || [&out, &back, &broken].map(Valve::connections) == [1; 3];
     let outage = Duration::from_secs(seconds);
@@ -95,7 +96,7 @@ fn without_a_majority_jobs_lose_no_frame_and_open_no_connection_and_afterwards_t
     assert!(keeps_connections());
 
     for origin in lost {
-        site.cluster.origins[origin].start_again();
+        site.origins[origin].start_again();
     }
     site.until_running("broken");
     let settled = Duration::from_secs(4);
@@ -114,17 +115,19 @@ fn a_new_leader_that_was_frozen_earlier_leaves_a_watched_pull_on_demand_alone() 
     let other = Cluster::start(1, 1);
     let source = Valve::before(other.edges[0].addr);
     let url = format!("rtmp://{}/live/a", source.addr);
-    let mut site = Site::start_with(3, 2, &pull("a", "live/a", &url, "on_demand = true"));
+    let mut site = Cluster::plan(3, 2)
+        .with(&pull("a", "live/a", &url, "on_demand = true"))
+        .start();
     let camera = Encoder::start(other.edges[0].addr, "a", "live", 1);
     let viewer = Viewer::play(site.public(1), "live", "a");
     has_every_frame(&viewer, &camera);
     let (leader, is_kept) = (site.leader(), || source.connections() == 1);
     let next = (leader + 1) % 3;
-    site.cluster.origins[next].process.freeze();
+    site.origins[next].process.freeze();
     // Longer than a pull outlasts its viewers.
     stays("the pull goes on", Duration::from_secs(11), is_kept);
-    site.cluster.origins[next].process.thaw();
-    let origins = &site.cluster.origins;
+    site.origins[next].process.thaw();
+    let origins = &site.origins;
     until("the origin that was frozen leads", SOON, || {
         origins::command(origins[leader].addr, &["transfer", &origins[next].id]);
         site.leader() == next
@@ -141,17 +144,17 @@ mod timed {
     #[test]
     #[allow(clippy::print_stdout, reason = "the count is the result")]
     fn two_hundred_pushes_at_six_edges_write_fewer_than_five_entries_a_second() {
-        let other = Site::start(1, 1);
+        let other = Cluster::plan(1, 1).start();
         let rules = (0..20).map(|it| {
             let url = format!("rtmp://{}/live/{{name}}-{it}", other.public(0));
             push(&format!("to-{it}"), "live/*", &url)
         });
-        let site = Site::start_with(3, 6, &rules.collect::<String>());
+        let site = Cluster::plan(3, 6).with(&rules.collect::<String>()).start();
         let start = |it: u32| Encoder::start(site.public(0), &format!("s{it}"), "live", it);
         let _publishers: Vec<_> = (0..10).map(start).collect();
         let all_run = || {
             let running = r#"selvage_jobs{kind="push",state="running"}"#;
-            let edges = site.cluster.edges.iter();
+            let edges = site.edges.iter();
             edges
                 .filter_map(|it| http::metric(it.http, running))
                 .sum::<u64>()
@@ -159,7 +162,7 @@ mod timed {
         };
         until_costly("all pushes run", PLAYER, || all_run().then_some(()));
         let committed = r#"selvage_raft_index{state="committed"}"#;
-        let index = || http::metric(site.cluster.origins[0].http, committed).unwrap();
+        let index = || http::metric(site.origins[0].http, committed).unwrap();
         let (before, mut cadence) = (index(), Cadence::every(Duration::from_secs(1)));
         for _ in 0..=5 {
             cadence.tick();
@@ -183,19 +186,21 @@ mod needs_system {
             "application plain {{ live on; }} application drops {{ live on; {remedy}; }}"
         ));
         let rule = |app: &str| push(app, "live/a", &format!("rtmp://{}/{app}/key", nginx.addr));
-        let mut site = Site::start_with(1, 3, &(rule("plain") + &rule("drops")));
+        let mut site = Cluster::plan(1, 3)
+            .with(&(rule("plain") + &rule("drops")))
+            .start();
         let _publisher = Encoder::start(site.public(2), "a", "live", 1);
         // Like a machine without power, a frozen worker closes no connection.
         let [plain, drops] = ["plain", "drops"].map(|rule| site.until_running(rule));
         assert_eq!([drops, plain], [0, 1]);
         for worker in [plain, drops] {
-            site.cluster.edges[worker].process.freeze();
+            site.edges[worker].process.freeze();
         }
         assert!(
             site.until_error("plain", "busy")
                 .contains("Already publishing")
         );
-        site.edges[2].until("/problems", |it| {
+        site.edges[2].api().until("/problems", |it| {
             it["problems"].as_array().unwrap().iter().any(|it| {
                 it["code"] == "destination_busy" && it["remedy"].as_str().unwrap().contains(remedy)
             })
@@ -205,7 +210,7 @@ mod needs_system {
 
         // With the back-off of other failures, the tenth attempt would come after two minutes.
         site.until_job("plain", |it| it["failures"].as_u64() >= Some(9));
-        site.cluster.edges[plain].process.kill();
+        site.edges[plain].process.kill();
         site.until_job("plain", has_moved);
     }
 }

@@ -4,24 +4,25 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::live::{is_key, is_picture};
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder, program};
+use selvage_cluster_tests::lab::playlists::variants;
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, ports, until, until_ok};
 use serde_json::json;
 
 use super::platform::Platform;
-use super::stage::{Site, encoder, variants, with_ffmpeg};
 
 fn push(name: &str, url: &str) -> String {
     format!("[[push]]\nname = '{name}'\nstreams = 'live/a'\nurl = '{url}'\n")
 }
 
-fn publish(site: &Site) -> Process {
-    peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"))
+fn publish(site: &Cluster) -> Process {
+    peer::publish(Fixture::H264, &site.url(0, "live", "a"))
 }
 
 fn publish_briefly(ffmpeg: Ffmpeg, url: &str) {
@@ -58,7 +59,7 @@ fn the_urls_of_platforms_are_split_as_ffmpeg_splits_them() {
     let rules: String = rules
         .map(|(url, index)| push(&format!("p{index}"), &url))
         .collect();
-    let site = Site::start_with(1, 1, &rules);
+    let site = Cluster::plan(1, 1).with(&rules).start();
     let _publisher = publish(&site);
     for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
         let other = Platform::start();
@@ -133,7 +134,7 @@ fn a_push_logs_in_where_ffmpeg_does_and_names_a_missing_or_wrong_password() {
     let right = format!("amy:{PLANTED}@");
     let access =
         format!("[[access.allow]]\nmay = ['publish']\nuser = 'amy'\npassword = '{PLANTED}'\n");
-    let other = Site::start_with(1, 1, &access);
+    let other = Cluster::plan(1, 1).with(&access).start();
     let rules = [
         push("adobe", &url(&right, "adobe/own")),
         push("llnw", &url(&right, "llnw/own")),
@@ -144,7 +145,7 @@ fn a_push_logs_in_where_ffmpeg_does_and_names_a_missing_or_wrong_password() {
         push("wrong", &url(&format!("amy:no-{PLANTED}@"), "adobe/wrong")),
         push("missing", &url("", "llnw/missing")),
     ];
-    let site = Site::start_with(1, 1, &rules.concat());
+    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
     let _publisher = publish(&site);
     for mode in ["adobe", "llnw"] {
         publish_briefly(Ffmpeg::Modern, &url(&right, &format!("{mode}/ffmpeg")));
@@ -179,7 +180,7 @@ fn a_push_follows_redirects_and_reconnect_requests_to_listed_hosts_without_losin
     }));
     let hosts = format!("[jobs]\nhosts = ['{}', '{}']\n", first.addr, second.addr);
     let rule = push("one", &format!("rtmp://{}/app/{PLANTED}", balancer.addr));
-    let site = Site::start_with(1, 1, &(hosts + &rule));
+    let site = Cluster::plan(1, 1).with(&(hosts + &rule)).start();
     let _publisher = publish(&site);
     let video = |at: &Platform, index: usize| {
         let media = at
@@ -239,10 +240,10 @@ fn a_push_without_audio_has_silence_that_ffmpeg_decodes_also_after_a_publisher_w
         push("off", &format!("rtmp://{}/live/off", platform.addr)) + "silence = false\n",
         push("other", &format!("rtmp://{}/live/other", server.rtmp)).replace("live/a", "live/b"),
     ];
-    let site = Site::start_with(1, 1, &rules.concat());
+    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
     let source = |name: &str, audio: &str| {
         let video = "-c:v libx264 -preset ultrafast -tune zerolatency -g 10 -pix_fmt yuv420p";
-        let url = site.cluster.url(0, "live", name);
+        let url = site.url(0, "live", name);
         let arguments =
             format!("-re -f lavfi -i testsrc=s=64x64:r=10 {audio} {video} -f flv {url}");
         encoder(Ffmpeg::Legacy, &arguments)
@@ -253,7 +254,9 @@ fn a_push_without_audio_has_silence_that_ffmpeg_decodes_also_after_a_publisher_w
         server.publishes("live/other") == 1
     });
     surround.kill();
-    site.edges[0].until("/overview", |it| it["streams"] == 1);
+    site.edges[0]
+        .api()
+        .until("/overview", |it| it["streams"] == 1);
     let _next = source("b", "");
     for (name, format) in [
         ("rtmp", "48000 Hz, stereo"),
@@ -287,7 +290,7 @@ fn a_push_without_audio_has_silence_that_ffmpeg_decodes_also_after_a_publisher_w
 fn commands_add_rules_with_a_ladder_languages_a_fallback_and_authorities() {
     let (server, down) = (MediaMtx::start(), ports::free(1)[0]);
     let hosts = format!("hosts = ['{}', '{down}']\n", server.rtmps);
-    let site = Site::start_with(1, 1, &(with_ffmpeg() + &hosts));
+    let site = Cluster::plan(1, 1).with(&(with_ffmpeg() + &hosts)).start();
     let (url, ca) = (
         format!("rtmps://{}/live/b", server.rtmps),
         server.authority(),
@@ -307,7 +310,7 @@ fn commands_add_rules_with_a_ladder_languages_a_fallback_and_authorities() {
     ] {
         let mut body = fields;
         (body["kind"], body["streams"], body["url"]) = (json!("pull"), json!("live/c"), json!(url));
-        let (status, answer) = site.edges[0].ask(&format!("POST /jobs {body}"));
+        let (status, answer) = site.edges[0].api().ask(&format!("POST /jobs {body}"));
         assert!(
             (400..500).contains(&status) && answer.to_string().contains(why),
             "{answer}"
@@ -321,7 +324,7 @@ fn commands_add_rules_with_a_ladder_languages_a_fallback_and_authorities() {
     ] {
         site.cli(&line).well(&line);
     }
-    let (file, to) = (Fixture::H264.path(), site.cluster.url(0, "live", "a"));
+    let (file, to) = (Fixture::H264.path(), site.url(0, "live", "a"));
     let tracks = "-map 0:v -map 0:a -map 0:a -c copy";
     let arguments = format!(
         "-re -stream_loop -1 -i {} {tracks} -f flv {to}",

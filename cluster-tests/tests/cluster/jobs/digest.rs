@@ -2,10 +2,9 @@
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::program;
-use selvage_cluster_tests::lab::{Process, SOON, ports, until};
+use selvage_cluster_tests::lab::{Cluster, Process, SOON, ports, until};
 
 use super::pull::{play, pull, until_video};
-use super::stage::Site;
 
 /// Serves one file to the user `amy`, and checks the answer with Python's own parser.
 const SERVER: &str = r#"
@@ -49,11 +48,9 @@ fn a_pull_answers_a_digest_challenge_and_a_wrong_password_is_refused() {
             "",
         )
     };
-    let site = Site::start_with(
-        1,
-        1,
-        &[rule("right", "p%40ss%2Fw:rd"), rule("wrong", "other")].concat(),
-    );
+    let site = Cluster::plan(1, 1)
+        .with(&[rule("right", "p%40ss%2Fw:rd"), rule("wrong", "other")].concat())
+        .start();
     until_video(&mut play(&site, 0, "right"));
     site.until_error("wrong", "refused");
 }

@@ -7,29 +7,26 @@ use rustix::process::Signal;
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::http::Request;
+use selvage_cluster_tests::lab::jobs::worker;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::numbered::Encoder;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
 use selvage_cluster_tests::lab::raw::dial;
-use selvage_cluster_tests::lab::{PLAYER, Viewer, stays, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Server, Viewer, stays, until};
 
-use super::stage::{Site, encoder, worker};
-use crate::product::serve::Server;
-use crate::product::site::Plan;
 use crate::webrtc::caller;
 
-fn site(edges: usize, tables: &str) -> Site {
-    let plan = Plan {
-        edge_keys: "drain_grace = '2s'\npublish.drain_grace = '12h'\n".into(),
-        ..Plan::of(1, edges)
-    };
-    plan.with(tables).start()
+fn site(edges: usize, tables: &str) -> Cluster {
+    Cluster::plan(1, edges)
+        .edge_keys("drain_grace = '2s'\npublish.drain_grace = '12h'")
+        .with(tables)
+        .start()
 }
 
 #[test]
 fn encoders_of_every_protocol_stay_after_the_viewers_and_the_edge_ends_with_the_last_one() {
     let mut site = site(2, "");
-    let (edge, srt, file) = (site.public(0), site.cluster.srt(0), Fixture::H264.path());
+    let (edge, srt, file) = (site.public(0), site.srt(0), Fixture::H264.path());
     let send = |output: String| {
         let input = format!("-re -stream_loop -1 -i {}", file.display());
         encoder(Ffmpeg::Modern, &format!("{input} -c copy {output}"))
@@ -43,7 +40,7 @@ fn encoders_of_every_protocol_stay_after_the_viewers_and_the_edge_ends_with_the_
         .unwrap()
         .connect()
         .keep();
-    let api = site.edges[1].clone();
+    let api = site.edges[1].api();
     api.until("/overview", |it| it["streams"] == 4);
     let (near, far) = (
         Viewer::play(edge, "live", "rtmp"),
@@ -53,7 +50,7 @@ fn encoders_of_every_protocol_stay_after_the_viewers_and_the_edge_ends_with_the_
         .begin(dial(edge).unwrap(), "1.0")
         .unwrap();
 
-    site.cluster.edges[0].process.terminate();
+    site.edges[0].process.terminate();
     until("the edge closes its viewer", PLAYER, || {
         near.ended().is_some()
     });
@@ -74,15 +71,10 @@ fn encoders_of_every_protocol_stay_after_the_viewers_and_the_edge_ends_with_the_
 
     drop(whip);
     for encoder in &mut encoders {
-        assert!(site.cluster.edges[0].process.ended().is_none());
+        assert!(site.edges[0].process.ended().is_none());
         encoder.terminate();
     }
-    site.cluster
-        .edges
-        .remove(0)
-        .process
-        .wait(PLAYER)
-        .well("the edge");
+    site.edges.remove(0).process.wait(PLAYER).well("the edge");
 }
 
 #[test]
@@ -94,7 +86,7 @@ fn a_push_keeps_its_connection_until_the_operator_ends_the_wait() {
         &format!("[[push]]\nname = 'out'\nstreams = 'live/a'\nurl = '{url}'\n"),
     );
     // The edge with the fewest jobs and the first name gets the push.
-    let _encoder = peer::publish(Fixture::H264, &site.cluster.url(1, "live", "a"));
+    let _encoder = peer::publish(Fixture::H264, &site.url(1, "live", "a"));
     assert_eq!(
         worker(&site.until_job("out", |it| it["state"] == "running")),
         0
@@ -104,22 +96,17 @@ fn a_push_keeps_its_connection_until_the_operator_ends_the_wait() {
     });
 
     site.cli("drain").well("drain");
-    site.edges[1].until("/problems", |it| {
+    site.edges[1].api().until("/problems", |it| {
         let mut all = it["problems"].as_array().into_iter().flatten();
         all.any(|it| it["code"] == "drain_waits" && it["subject"]["name"] == "out")
     });
     stays("the push stays", Duration::from_secs(4), || {
-        site.cluster.edges[0].process.ended().is_none() && server.publishes("live/out") == 1
+        site.edges[0].process.ended().is_none() && server.publishes("live/out") == 1
     });
     peer::decode(Ffmpeg::Legacy, &url, 1);
 
     site.cli("drain --now").well("drain");
-    site.cluster
-        .edges
-        .remove(0)
-        .process
-        .wait(PLAYER)
-        .well("the edge");
+    site.edges.remove(0).process.wait(PLAYER).well("the edge");
     until("another worker pushes", PLAYER, || {
         server.publishes("live/out") == 2
     });
@@ -129,23 +116,26 @@ fn a_push_keeps_its_connection_until_the_operator_ends_the_wait() {
 fn a_ready_backup_is_on_air_before_the_end_of_the_wait_disconnects_the_main_encoder() {
     let mut site = site(2, "");
     let main = Camera::start(site.public(0), "a?priority=1");
-    site.edges[1].until("/streams/live/a", |it| it["edge"] == "edge-0");
+    site.edges[1]
+        .api()
+        .until("/streams/live/a", |it| it["edge"] == "edge-0");
     let _backup = Camera::start(site.public(1), "a?priority=2");
     site.cli("drain").well("drain");
-    site.edges[1].until("/streams/live/a", |it| {
+    site.edges[1].api().until("/streams/live/a", |it| {
         it["source"] == "main" && it["standby"][0]["seconds"].as_u64() > Some(3)
     });
 
     site.cli("drain --now").well("drain");
     let log = site
-        .cluster
         .edges
         .remove(0)
         .process
         .wait(PLAYER)
         .well("the edge")
         .stderr;
-    site.edges[1].until("/streams/live/a", |it| it["source"] == "backup");
+    site.edges[1]
+        .api()
+        .until("/streams/live/a", |it| it["source"] == "backup");
     let place = |text: &str| log.find(text).unwrap_or_else(|| panic!("{text}: {log}"));
     assert!(place("on standby") < place("publish ends"), "{log}");
     drop(main);

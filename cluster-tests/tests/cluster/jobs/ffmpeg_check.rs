@@ -5,9 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use selvage_cluster_tests::lab::peer::Ffmpeg;
 use selvage_cluster_tests::lab::rtsp::{RtspCamera, Script};
-use selvage_cluster_tests::lab::{SOON, until};
-
-use super::stage::Site;
+use selvage_cluster_tests::lab::{Cluster, SOON, until};
 
 #[test]
 fn a_worker_starts_a_pull_while_its_check_of_ffmpeg_waits() {
@@ -25,7 +23,7 @@ fn a_worker_starts_a_pull_while_its_check_of_ffmpeg_waits() {
     // Without the rules for WebRTC, the check begins with the rule below.
     let tables =
         format!("[webrtc]\nconvert = 'none'\n[jobs]\nffmpeg = {script:?}\nhosts = ['{host}']\n");
-    let site = Site::start_with(1, 1, &tables);
+    let site = Cluster::plan(1, 1).with(&tables).start();
     site.cli("transcode add live/a --ladder 48:30k --name small")
         .well("transcode add");
     until("the check begins", SOON, || started.exists());
@@ -33,7 +31,7 @@ fn a_worker_starts_a_pull_while_its_check_of_ffmpeg_waits() {
     site.cli(&format!("pull add live/a rtsp://{host}/door --name door"))
         .well("pull add");
     site.until_running("door");
-    let log = site.cluster.edges[0].process.stderr();
+    let log = site.edges[0].process.stderr();
     assert!(
         !log.contains("timed out"),
         "the pull has waited for the check: {log}"

@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use selvage_cluster_tests::lab::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
+use selvage_cluster_tests::lab::jobs::with;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx, encoder};
+use selvage_cluster_tests::lab::playlists::{first_video_frame, segments};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::kind;
-use selvage_cluster_tests::lab::{PLAYER, SOON, http, ports, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, http, ports, until};
 use tempfile::TempDir;
 
 use super::pull::{play, pull};
-use super::stage::{Site, encoder, first_video_frame, segments, with};
 
 /// Servers with the same files.
 struct Web {
@@ -120,8 +121,8 @@ fn on_demand(name: &str, url: &str, more: &str) -> String {
 }
 
 /// Checks that a viewer decodes the first 2 s of a file.
-fn shows(site: &Site, name: &str, file: &Path) {
-    let decoded = peer::decode(Ffmpeg::Modern, &site.cluster.url(0, "live", name), 2);
+fn shows(site: &Cluster, name: &str, file: &Path) {
+    let decoded = peer::decode(Ffmpeg::Modern, &site.url(0, "live", name), 2);
     assert!(
         decoded.video.len() >= 40 && decoded.audio.len() >= 70,
         "{name}: {decoded:?}"
@@ -134,7 +135,7 @@ fn shows(site: &Site, name: &str, file: &Path) {
 }
 
 /// The times of the first video frames of a stream.
-fn video_times(site: &Site, name: &str, count: usize) -> Vec<u32> {
+fn video_times(site: &Cluster, name: &str, count: usize) -> Vec<u32> {
     let mut viewer = play(site, 0, name);
     let messages = std::iter::repeat_with(|| viewer.read().unwrap());
     let frames = messages.filter(|it| it.kind == kind::VIDEO && it.body.get(1) == Some(&1));
@@ -153,7 +154,9 @@ mod needs_system {
             std::fs::copy(file.path(), web.path(file.file_name().to_str().unwrap())).unwrap();
         }
         let url = format!("http://{}/index.m3u8", web.plain);
-        let site = Site::start_with(1, 1, &pull("show", "live/show", &url, ""));
+        let site = Cluster::plan(1, 1)
+            .with(&pull("show", "live/show", &url, ""))
+            .start();
         let mut firsts = BTreeMap::new();
         until("the insert has begun and ended", PLAYER, || {
             let all = segments(site.public(0), "/live/show/");
@@ -240,7 +243,9 @@ mod needs_system {
             .map(|(name, url, more, _)| on_demand(name, url, more));
         let rules =
             rules.collect::<String>() + &on_demand("mp4", &format!("http://{plain}/a.mp4"), "");
-        let site = Site::start_with(1, 1, &(with(Ffmpeg::Legacy) + &rules));
+        let site = Cluster::plan(1, 1)
+            .with(&(with(Ffmpeg::Legacy) + &rules))
+            .start();
         std::thread::scope(|scope| {
             for (name, _, _, fixture) in &sources {
                 scope.spawn(|| shows(&site, name, &fixture.path()));
@@ -266,7 +271,7 @@ mod needs_system {
             "a0.ts #EXT-X-DISCONTINUITY a0.ts gone.ts a2.ts #EXT-X-ENDLIST",
         );
         let rule = on_demand("a", &format!("http://{}/again.m3u8", web.plain), "");
-        let site = Site::start_with(1, 1, &rule);
+        let site = Cluster::plan(1, 1).with(&rule).start();
         let times = video_times(&site, "a", 75);
         for segment in times.chunks(25) {
             assert!(
@@ -331,11 +336,9 @@ mod needs_system {
                 more,
             )
         });
-        let site = Site::start_with(
-            1,
-            1,
-            &format!("[jobs]\nhosts = ['{plain}']\n{}", rules.concat()),
-        );
+        let site = Cluster::plan(1, 1)
+            .with(&format!("[jobs]\nhosts = ['{plain}']\n{}", rules.concat()))
+            .start();
         let outside = format!("it is at {other}, which is not in jobs.hosts");
         let added = [
             ("redirect", "away/a", "", "refused", &*outside),
@@ -392,7 +395,9 @@ mod needs_system {
         let fallback = format!("fallback = ['http://{}/spare.m3u8']", web.other);
         let url = format!("http://{}/live.m3u8", web.plain);
         let hosts = format!("[jobs]\nhosts = ['{}']\n", web.plain);
-        let site = Site::start_with(1, 1, &(hosts + &pull("a", "live/a", &url, &fallback)));
+        let site = Cluster::plan(1, 1)
+            .with(&(hosts + &pull("a", "live/a", &url, &fallback)))
+            .start();
         let add = |name: &str| {
             site.cli(&format!("pull add live/b {url} --name {name}"))
                 .well("pull add")

@@ -1,10 +1,9 @@
 //! Ladders without a transcoder: the tracks of one publish, and several publishes.
 
 use selvage_cluster_tests::lab::fixture::Fixture;
-use selvage_cluster_tests::lab::http;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
-
-use super::stage::{Site, encoder, segments, until_aligned, variants};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::{segments, until_aligned, variants};
+use selvage_cluster_tests::lab::{Cluster, http};
 
 fn source() -> String {
     format!("-re -stream_loop -1 -i {}", Fixture::H264.path().display())
@@ -16,11 +15,9 @@ const SMALL: &str = "libx264 -preset ultrafast -force_key_frames source -x264-pa
 
 #[test]
 fn the_tracks_of_one_publish_are_variants_and_languages_with_equal_segments_at_every_edge() {
-    let site = Site::start_with(
-        1,
-        2,
-        "[[renditions]]\nstreams = 'live/two'\nlanguages = ['en', 'pt-BR']\n",
-    );
+    let site = Cluster::plan(1, 2)
+        .with("[[renditions]]\nstreams = 'live/two'\nlanguages = ['en', 'pt-BR']\n")
+        .start();
     let video = format!(
         "-map 0:v -map 0:v -map 0:v -c:v {SMALL} -c:v:0 copy -filter:v:1 scale=160:-2 -filter:v:2 scale=90:160"
     );
@@ -30,7 +27,7 @@ fn the_tracks_of_one_publish_are_variants_and_languages_with_equal_segments_at_e
             &format!(
                 "{} {video} {audio} -c:a copy -f flv {}",
                 source(),
-                site.cluster.url(0, "live", name)
+                site.url(0, "live", name)
             ),
         )
     };
@@ -91,15 +88,13 @@ fn the_tracks_of_one_publish_are_variants_and_languages_with_equal_segments_at_e
 
 #[test]
 fn publishes_with_one_clock_are_variants_and_another_clock_is_named() {
-    let site = Site::start_with(
-        1,
-        2,
-        "[[renditions]]\nname = 'all'\nstreams = 'live/*'\nsuffixes = ['_low', '_late']\n",
-    );
+    let site = Cluster::plan(1, 2)
+        .with("[[renditions]]\nname = 'all'\nstreams = 'live/*'\nsuffixes = ['_low', '_late']\n")
+        .start();
     let url = |edge, name| {
         format!(
             "-avoid_negative_ts disabled -f flv {}",
-            site.cluster.url(edge, "live", name)
+            site.url(edge, "live", name)
         )
     };
     let small = format!("-an -vf scale=160:-2 -c:v {SMALL}");

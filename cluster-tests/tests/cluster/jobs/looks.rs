@@ -5,13 +5,12 @@ use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use selvage_cluster_tests::lab::feed::tags;
+use selvage_cluster_tests::lab::jobs::with;
 use selvage_cluster_tests::lab::live::is_picture;
-use selvage_cluster_tests::lab::peer::{Ffmpeg, program};
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder, program};
+use selvage_cluster_tests::lab::playlists::{segments, variants};
 use selvage_cluster_tests::lab::raw::{Message, Raw};
-use selvage_cluster_tests::lab::{PLAYER, Process, http, until, until_ok, until_some};
-
-use super::stage::{Site, encoder, segments, variants, with};
-use crate::product::site::Plan;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, until, until_ok, until_some};
 
 const RULE: &str = "transcodes = 20\n[[renditions]]\nname = 'all'\nstreams = 'live/*'\n\
     transcode = [{ name = 'low', height = 72, bitrate = '200k' }]\n";
@@ -131,7 +130,7 @@ impl Publisher {
 }
 
 /// What FFmpeg says about a segment.
-fn describe(site: &Site, folder: &str, number: u64) -> String {
+fn describe(site: &Cluster, folder: &str, number: u64) -> String {
     let edge = site.public(0);
     let segment = until_some("the segment is there", PLAYER, || {
         segments(edge, folder).remove(&number)
@@ -175,11 +174,10 @@ fn newest(edge: SocketAddr, folder: &str) -> u64 {
 
 fn renditions_look_like_their_sources(ffmpeg: Ffmpeg) {
     // Each source is sent at once, before its first viewer comes. An origin with many streams would keep only the last segment.
-    let plan = Plan {
-        origin_keys: "limits.many_streams = 100\n".into(),
-        ..Plan::of(1, 1)
-    };
-    let site = plan.with(&(with(ffmpeg) + RULE)).start();
+    let site = Cluster::plan(1, 1)
+        .origin_keys("limits.many_streams = 100")
+        .with(&(with(ffmpeg) + RULE))
+        .start();
     let (edge, mut faults) = (site.public(0), Vec::new());
     for case in &CASES {
         let mut messages = encode(site.folder.path(), case.source, (0, 6));
@@ -252,7 +250,9 @@ fn renditions_of_ffmpeg_9_look_like_their_sources() {
 
 #[test]
 fn a_report_does_not_run_ahead_of_a_stalled_ffmpeg() {
-    let site = Site::start_with(1, 1, &(with(Ffmpeg::Legacy) + RULE));
+    let site = Cluster::plan(1, 1)
+        .with(&(with(Ffmpeg::Legacy) + RULE))
+        .start();
     let (edge, messages) = (
         site.public(0),
         encode(site.folder.path(), "scale=128:96", (0, 12)),

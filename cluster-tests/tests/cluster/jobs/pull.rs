@@ -3,19 +3,19 @@
 use std::time::Duration;
 
 use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::jobs::{with, worker};
 use selvage_cluster_tests::lab::mediamtx::{MediaMtx, PASSWORD};
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::variants;
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
-use selvage_cluster_tests::lab::{PLAYER, SOON, http, ports, stays, until};
-
-use super::stage::{Site, encoder, variants, with, worker};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, http, ports, stays, until};
 
 pub(super) fn pull(name: &str, streams: &str, url: &str, more: &str) -> String {
     format!("[[pull]]\nname = '{name}'\nstreams = '{streams}'\nurl = \"{url}\"\n{more}\n")
 }
 
-pub(super) fn play(site: &Site, edge: usize, name: &str) -> Raw {
+pub(super) fn play(site: &Cluster, edge: usize, name: &str) -> Raw {
     let mut raw = Raw::connect(site.public(edge), "live").unwrap();
     let stream = raw.create_stream().unwrap();
     raw.play(stream, name).unwrap();
@@ -27,7 +27,7 @@ pub(super) fn until_video(viewer: &mut Raw) {
 }
 
 /// HLS has video and audio.
-pub(super) fn plays_with_audio(site: &Site, stream: &str) {
+pub(super) fn plays_with_audio(site: &Cluster, stream: &str) {
     let (playlist, _) = variants(site.public(0), stream, 1);
     assert!(
         playlist.contains("avc1") && playlist.contains("mp4a.40.2"),
@@ -58,16 +58,16 @@ fn fifty_viewers_at_two_edges_start_one_pull_which_ends_after_the_last() {
         server.authority()
     );
     let access = "[[access.allow]]\nmay = ['play']\nkey = 'k'\n";
-    let site = Site::start_with(
-        1,
-        2,
-        &(pull(
-            "main",
-            "live/*",
-            &format!("rtmp://{down}/{{stream}}"),
-            &more,
-        ) + access),
-    );
+    let site = Cluster::plan(1, 2)
+        .with(
+            &(pull(
+                "main",
+                "live/*",
+                &format!("rtmp://{down}/{{stream}}"),
+                &more,
+            ) + access),
+        )
+        .start();
     site.until_no_job("main");
     assert_eq!(http::get(site.public(0), "/live/a.flv").unwrap().0, 403);
     stays(
@@ -81,11 +81,11 @@ fn fifty_viewers_at_two_edges_start_one_pull_which_ends_after_the_last() {
         .collect();
     viewers.iter_mut().for_each(until_video);
     let file = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
-    peer::decode(Ffmpeg::Legacy, &site.cluster.url(1, "live", "a?key=k"), 2)
+    peer::decode(Ffmpeg::Legacy, &site.url(1, "live", "a?key=k"), 2)
         .but_the_last(3)
         .shows(&file);
     assert_eq!(
-        site.edges[0].must("GET /streams/live/a")["publisher"]["protocol"],
+        site.edges[0].api().must("GET /streams/live/a")["publisher"]["protocol"],
         "pull"
     );
     let last = viewers.pop();
@@ -150,7 +150,9 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
     let rules = rules
         .map(|(name, url)| pull(name, &format!("live/{name}"), &url, ""))
         .concat();
-    let site = Site::start_with(1, 1, &(with(Ffmpeg::Modern) + &rules));
+    let site = Cluster::plan(1, 1)
+        .with(&(with(Ffmpeg::Modern) + &rules))
+        .start();
     let call = || {
         encoder(
             Ffmpeg::Modern,
@@ -190,13 +192,15 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
 
 #[test]
 fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
-    let main = Site::start(1, 1);
-    let _publisher = peer::publish(Fixture::H264, &main.cluster.url(0, "live", "a"));
+    let main = Cluster::plan(1, 1).start();
+    let _publisher = peer::publish(Fixture::H264, &main.url(0, "live", "a"));
     // Only FFmpeg can do without dropping late packets.
     let listener = format!("srt://{}?mode=listener&tlpktdrop=0", ports::free(1)[0]);
-    let rules = pull("a", "live/a", &main.cluster.url(0, "live", "a"), "")
+    let rules = pull("a", "live/a", &main.url(0, "live", "a"), "")
         + &pull("waits", "live/b", &listener, "");
-    let mut site = Site::start_with(1, 3, &(with(Ffmpeg::Modern) + &rules));
+    let mut site = Cluster::plan(1, 3)
+        .with(&(with(Ffmpeg::Modern) + &rules))
+        .start();
     let lost = [
         site.until_running("a"),
         worker(&site.until_job("waits", |it| it["edge"].is_string())),
@@ -212,7 +216,7 @@ fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     });
     let children = site.children();
     for edge in lost {
-        site.cluster.edges[edge].process.kill();
+        site.edges[edge].process.kill();
     }
     for child in children.keys() {
         let status = || std::fs::read_to_string(format!("/proc/{child}/status"));
@@ -227,12 +231,15 @@ fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     for _ in 0..300 {
         until_video(&mut viewer);
     }
-    assert_eq!(main.edges[0].must("GET /streams/live/a")["viewers"], 1);
+    assert_eq!(
+        main.edges[0].api().must("GET /streams/live/a")["viewers"],
+        1
+    );
 }
 
 #[test]
 fn clusters_that_pull_from_each_other_find_the_loop() {
-    let sites = [(); 2].map(|()| Site::start_with(1, 1, "[jobs]\nhosts = ['*']\n"));
+    let sites = [(); 2].map(|()| Cluster::plan(1, 1).with("[jobs]\nhosts = ['*']\n").start());
     for (site, other) in [(&sites[0], &sites[1]), (&sites[1], &sites[0])] {
         site.cli(&format!(
             "pull add live/* rtmp://{}/{{stream}} --on-demand --name other",
@@ -248,21 +255,15 @@ fn clusters_that_pull_from_each_other_find_the_loop() {
     drop(mistyped);
     let viewer = encoder(
         Ffmpeg::Legacy,
-        &format!(
-            "-i {} -frames:v 5 -f null -",
-            sites[0].cluster.url(0, "live", "a")
-        ),
+        &format!("-i {} -frames:v 5 -f null -", sites[0].url(0, "live", "a")),
     );
     until("a pull is refused", PLAYER, || {
-        sites.iter().any(|it| {
-            it.cluster.edges[0]
-                .process
-                .stderr()
-                .contains("This is a loop")
-        })
+        sites
+            .iter()
+            .any(|it| it.edges[0].process.stderr().contains("This is a loop"))
     });
     // A real publisher in either cluster serves both.
-    let _publisher = peer::publish(Fixture::H264, &sites[1].cluster.url(0, "live", "a"));
+    let _publisher = peer::publish(Fixture::H264, &sites[1].url(0, "live", "a"));
     viewer.wait(PLAYER).well("the viewer");
     let are_over = || sites.iter().all(|it| it.jobs("other").unwrap().is_empty());
     until("all pulls have ended", PLAYER, are_over);
@@ -281,16 +282,18 @@ fn without_ffmpeg_an_edge_says_so_and_everything_else_works() {
         &format!("rtsps://{}/x", ports::free(1)[0]),
         "",
     ) + "[[renditions]]\nname = 'all'\nstreams = 'live/*'\ntranscode = [{ height = 90, bitrate = '50k' }]\n";
-    let site = Site::start_with(1, 1, &format!("[jobs]\nffmpeg = '/none/ffmpeg'\n{rules}"));
-    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 1)
+        .with(&format!("[jobs]\nffmpeg = '/none/ffmpeg'\n{rules}"))
+        .start();
+    let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     let why = "/none/ffmpeg cannot be used (/none/ffmpeg: No such file or directory (os error 2)); install FFmpeg 5.1 or later, or set jobs.ffmpeg";
     until("the log says so", PLAYER, || {
-        site.cluster.edges[0].process.stderr().contains(why)
+        site.edges[0].process.stderr().contains(why)
     });
     for rule in ["camera", "all"] {
         assert!(site.until_error(rule, "no_worker").ends_with(why));
     }
-    let origin = site.cluster.origins[0].http;
+    let origin = site.origins[0].http;
     assert_eq!(
         selvage_cluster_tests::lab::http::metric(origin, "selvage_jobs_without_worker"),
         Some(2)

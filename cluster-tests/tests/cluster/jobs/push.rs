@@ -5,20 +5,19 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::fixture::{Fixture, cached};
+use selvage_cluster_tests::lab::jobs::{index, worker};
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx, encoder};
 use selvage_cluster_tests::lab::process::PLANTED;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, tier, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, tier, until};
 use serde_json::Value;
-
-use super::stage::{Site, encoder, index, worker};
 
 fn push(name: &str, url: &str, more: &str) -> String {
     format!("[[push]]\nname = '{name}'\nstreams = 'live/a'\nurl = '{url}'\n{more}\n")
 }
 
 /// Waits until a push has sent some seconds more.
-fn until_more_is_sent(site: &Site, rule: &str) {
+fn until_more_is_sent(site: &Cluster, rule: &str) {
     let bytes = |job: &Value| job["bytes"].as_u64().unwrap();
     let before = bytes(&site.until_job(rule, |it| it["state"] == "running"));
     let second = std::fs::metadata(Fixture::H264.path()).unwrap().len() / 10;
@@ -27,19 +26,16 @@ fn until_more_is_sent(site: &Site, rule: &str) {
 
 /// Kills the origin that carries the stream, which is made the leader, and then restarts the encoder in both ways. Meanwhile
 /// the destinations at `urls` must show the source's frames.
-fn survives_an_origin_and_the_encoder(mut site: Site, rules: &[&str], urls: &[String]) {
-    let url = site.cluster.url(0, "live", "a");
+fn survives_an_origin_and_the_encoder(mut site: Cluster, rules: &[&str], urls: &[String]) {
+    let url = site.url(0, "live", "a");
     let mut publisher = peer::publish(Fixture::H264, &url);
     for rule in rules {
         until_more_is_sent(&site, rule);
     }
-    let owner = index(&site.edges[0].must("GET /streams/live/a")["origin"]);
+    let owner = index(&site.edges[0].api().must("GET /streams/live/a")["origin"]);
     until("the stream's origin leads", SOON, || {
-        let name = &site.cluster.origins[owner].id;
-        selvage_cluster_tests::lab::origins::command(
-            site.cluster.origins[0].addr,
-            &["transfer", name],
-        );
+        let name = &site.origins[owner].id;
+        selvage_cluster_tests::lab::origins::command(site.origins[0].addr, &["transfer", name]);
         site.leader() == owner
     });
     let file = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
@@ -57,14 +53,18 @@ fn survives_an_origin_and_the_encoder(mut site: Site, rules: &[&str], urls: &[St
     };
     shows_the_source(8, &mut || {
         until_more_is_sent(&site, rules[0]);
-        site.cluster.origins[owner].process.kill();
+        site.origins[owner].process.kill();
     });
     publisher.kill();
-    site.edges[0].until("/overview", |it| it["streams"] == 0);
+    site.edges[0]
+        .api()
+        .until("/overview", |it| it["streams"] == 0);
     publisher = peer::publish(Fixture::H264, &url);
     until_more_is_sent(&site, rules[0]);
     publisher.terminate();
-    site.edges[0].until("/overview", |it| it["streams"] == 0);
+    site.edges[0]
+        .api()
+        .until("/overview", |it| it["streams"] == 0);
     let _publisher = peer::publish(Fixture::H264, &url);
     until_more_is_sent(&site, rules[0]);
     shows_the_source(2, &mut || {});
@@ -80,7 +80,11 @@ fn mediamtx_has_one_connection_and_all_frames_while_an_origin_is_killed_and_the_
     let rules = push("plain", &format!("rtmp://{}/live/plain", server.rtmp), "")
         + &push("tls", &format!("rtmps://{}/live", server.rtmps), &tls);
     let urls = ["plain", "tls"].map(|name| format!("rtmp://{}/live/{name}", server.rtmp));
-    survives_an_origin_and_the_encoder(Site::start_with(3, 2, &rules), &["plain", "tls"], &urls);
+    survives_an_origin_and_the_encoder(
+        Cluster::plan(3, 2).with(&rules).start(),
+        &["plain", "tls"],
+        &urls,
+    );
     assert_eq!(
         [server.publishes("live/plain"), server.publishes("live/tls")],
         [1, 1]
@@ -129,7 +133,9 @@ fn deaf(server: SocketAddr) -> SocketAddr {
 #[test]
 fn each_failing_destination_has_its_message_and_delays_nobody() {
     let (server, down) = (MediaMtx::start(), ports::free(1)[0]);
-    let other = Site::start_with(1, 1, "[[access.allow]]\nmay = ['publish']\nkey = 'right'\n");
+    let other = Cluster::plan(1, 1)
+        .with("[[access.allow]]\nmay = ['publish']\nkey = 'right'\n")
+        .start();
     let rules = [
         ("good", format!("rtmp://{}/live/good", server.rtmp)),
         ("down", format!("rtmp://{down}/live/{PLANTED}")),
@@ -147,15 +153,13 @@ fn each_failing_destination_has_its_message_and_delays_nobody() {
             format!("rtmps://{}/live/{PLANTED}", server.rtmps),
         ),
     ];
-    let site = Site::start_with(
-        1,
-        1,
-        &rules.map(|(name, url)| push(name, &url, "")).concat(),
-    );
+    let site = Cluster::plan(1, 1)
+        .with(&rules.map(|(name, url)| push(name, &url, "")).concat())
+        .start();
     let source = "-re -f lavfi -i color=s=160x120:r=25,noise=alls=90:allf=t -c:v libx264 -preset ultrafast -g 25 -b:v 3M";
     let _publisher = encoder(
         Ffmpeg::Legacy,
-        &format!("{source} -f flv {}", site.cluster.url(0, "live", "a")),
+        &format!("{source} -f flv {}", site.url(0, "live", "a")),
     );
     for (rule, code, text) in [
         // Its next attempt fails in another way.
@@ -167,7 +171,7 @@ fn each_failing_destination_has_its_message_and_delays_nobody() {
     ] {
         let message = site.until_error(rule, code);
         assert!(message.contains(text), "{rule}: {message}");
-        let (_, metrics) = http::get(site.cluster.edges[0].http, "/metrics").unwrap();
+        let (_, metrics) = http::get(site.edges[0].http, "/metrics").unwrap();
         let counted = format!("error=\"{code}\",kind=\"push\",name=\"{rule}\"");
         assert!(
             metrics.contains(&counted) && !metrics.contains(PLANTED),
@@ -195,10 +199,12 @@ fn each_failing_destination_has_its_message_and_delays_nobody() {
 #[test]
 fn the_failures_of_a_removed_rule_leave_the_metrics() {
     let closed = ports::free(1)[0];
-    let site = Site::start_with(1, 1, &format!("[jobs]\nhosts = ['{closed}']\n"));
-    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 1)
+        .with(&format!("[jobs]\nhosts = ['{closed}']\n"))
+        .start();
+    let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     let is_counted = |rule: &str| {
-        let (_, metrics) = http::get(site.cluster.edges[0].http, "/metrics").unwrap();
+        let (_, metrics) = http::get(site.edges[0].http, "/metrics").unwrap();
         let mut lines = metrics.lines();
         lines.any(|it| it.starts_with("selvage_job_failures_total{") && it.contains(rule))
     };
@@ -216,12 +222,13 @@ fn the_failures_of_a_removed_rule_leave_the_metrics() {
 fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
     let server = MediaMtx::start();
     let configured = push("fixed", "rtmp://127.0.0.1/x/y", "").replace("live/a", "live/none");
-    let mut site = Site::start_with(
-        1,
-        2,
-        &format!("[jobs]\nhosts = ['{}']\n{configured}", server.rtmp),
-    );
-    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let mut site = Cluster::plan(1, 2)
+        .with(&format!(
+            "[jobs]\nhosts = ['{}']\n{configured}",
+            server.rtmp
+        ))
+        .start();
+    let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     site.until_no_job("fixed");
     for (line, why) in [
         (
@@ -272,13 +279,14 @@ fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
 
     // The rule is in the log.
     let at = site.until_running(&name);
-    site.cluster.origins[0].restart();
-    site.edges[at].until("/jobs", |it| it["rules"].as_array().unwrap().len() == 2);
+    site.origins[0].restart();
+    site.edges[at]
+        .api()
+        .until("/jobs", |it| it["rules"].as_array().unwrap().len() == 2);
     until_more_is_sent(&site, &name);
     site.cli(&format!("push remove {name}")).well("push remove");
     until("the push has ended", SOON, || {
         let metrics = site
-            .cluster
             .edges
             .iter()
             .map(|it| http::get(it.http, "/metrics").unwrap().1);
@@ -292,7 +300,7 @@ fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
 
 #[test]
 fn a_push_that_would_push_its_own_copy_is_refused_and_a_push_ends_after_its_stream() {
-    let site = Site::start_with(1, 2, "[jobs]\nhosts = ['*']\n");
+    let site = Cluster::plan(1, 2).with("[jobs]\nhosts = ['*']\n").start();
     for (streams, to, name) in [
         ("live/*", "live/{name}-again", "again"),
         ("live/a", "copy/a", "copy"),
@@ -303,32 +311,32 @@ fn a_push_that_would_push_its_own_copy_is_refused_and_a_push_ends_after_its_stre
         ))
         .well("push add");
     }
-    let mut publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let mut publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     assert!(
         site.until_error("again", "refused")
             .contains("This is a loop")
     );
     site.until_running("copy");
-    let names = site.edges[0].must("GET /overview?names=true")["names"].clone();
+    let names = site.edges[0].api().must("GET /overview?names=true")["names"].clone();
     assert_eq!(
         names.as_object().unwrap().keys().collect::<Vec<_>>(),
         ["copy/a", "live/a"]
     );
     publisher.terminate();
     site.until_no_job("copy");
-    site.edges[0].until("/overview", |it| it["streams"] == 0);
+    site.edges[0]
+        .api()
+        .until("/overview", |it| it["streams"] == 0);
 }
 
 /// Kills, freezes and drains the worker of a push. Returns how long each takeover took.
 fn lose_three_workers() -> [Duration; 3] {
     let server = MediaMtx::start();
-    let mut site = Site::start_with(
-        1,
-        4,
-        &push("one", &format!("rtmp://{}/live/b", server.rtmp), ""),
-    );
+    let mut site = Cluster::plan(1, 4)
+        .with(&push("one", &format!("rtmp://{}/live/b", server.rtmp), ""))
+        .start();
     // The last edge stays, and new jobs go to the first of equal workers.
-    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(3, "live", "a"));
+    let _publisher = peer::publish(Fixture::H264, &site.url(3, "live", "a"));
     let mut count = 1;
     let mut lose = |how: fn(&mut Process)| {
         until("the destination has the publish", SOON, || {
@@ -337,7 +345,7 @@ fn lose_three_workers() -> [Duration; 3] {
         let is_alive = |it: &Value| it["state"] == "running" && worker(it) == count - 1;
         let at = worker(&site.until_job("one", is_alive));
         let connections = server.count("] opened");
-        how(&mut site.cluster.edges[at].process);
+        how(&mut site.edges[at].process);
         let lost = Instant::now();
         count += 1;
         until("another edge connects", SOON, || {
@@ -355,8 +363,10 @@ fn lose_three_workers() -> [Duration; 3] {
         lose(|it| it.freeze()).1,
         lose(|it| it.terminate()).0,
     ];
-    site.cluster.edges[1].process.thaw();
-    site.edges[1].until("/node", |node| node["jobs"] == serde_json::json!([]));
+    site.edges[1].process.thaw();
+    site.edges[1]
+        .api()
+        .until("/node", |node| node["jobs"] == serde_json::json!([]));
     until_more_is_sent(&site, "one");
     // Only the frozen worker's connection was still open when the next one came, and that worker has not come back.
     assert_eq!(
@@ -392,12 +402,10 @@ mod needs_system {
         );
         // The log names no application with a publish, and nginx may log a refused one late.
         let [url, shut] = ["live/b", "shut/d"].map(|path| format!("rtmp://{}/{path}", nginx.addr));
-        let site = Site::start_with(
-            3,
-            2,
-            &(push("nginx", &url, "") + &push("shut", &shut, "").replace("live/a", "live/c")),
-        );
-        let refused = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "c"));
+        let site = Cluster::plan(3, 2)
+            .with(&(push("nginx", &url, "") + &push("shut", &shut, "").replace("live/a", "live/c")))
+            .start();
+        let refused = peer::publish(Fixture::H264, &site.url(0, "live", "c"));
         assert!(
             site.until_error("shut", "refused")
                 .contains("check the URL and the key")

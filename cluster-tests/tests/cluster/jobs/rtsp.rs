@@ -5,24 +5,24 @@ use std::os::unix::fs::PermissionsExt as _;
 
 use rustix::process::{Pid, Signal, kill_process};
 use selvage_cluster_tests::lab::fixture::Fixture;
+use selvage_cluster_tests::lab::jobs::with;
 use selvage_cluster_tests::lab::mediamtx::{MediaMtx, PASSWORD};
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::variants;
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::rtsp::{LOGIN, RtspCamera, Script};
-use selvage_cluster_tests::lab::{PLAYER, SOON, until, until_some};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, until, until_some};
 
 use super::pull::{play, plays_with_audio, pull, until_video};
-use super::stage::{Site, encoder, variants, with};
-use crate::product::site::Plan;
 
 const NO_FFMPEG: &str = "[jobs]\nffmpeg = '/none/ffmpeg'\n";
 
 /// The stream has the video frames of the fixture, without a gap.
 #[track_caller]
-pub(super) fn shows(site: &Site, name: &str, fixture: Fixture, seconds: u32) -> peer::Decoded {
+pub(super) fn shows(site: &Cluster, name: &str, fixture: Fixture, seconds: u32) -> peer::Decoded {
     let file = peer::decode_file(fixture.ffmpeg(), &fixture.path());
-    let url = site.cluster.url(0, "live", name);
+    let url = site.url(0, "live", name);
     let decoded = peer::decode(fixture.ffmpeg(), &url, seconds).but_the_last(4);
     decoded.shows(&file);
     decoded
@@ -70,7 +70,9 @@ fn h264_and_hevc_with_b_frames_and_aac_need_no_ffmpeg() {
     };
     let rules = cameras.map(|(name, _)| rule(name, &PASSWORD.replace('#', "%23"), name));
     let wrong = rule("wrong", &format!("{PLANTED}'s"), "locked");
-    let site = Site::start_with(1, 1, &format!("{NO_FFMPEG}{}{wrong}", rules.concat()));
+    let site = Cluster::plan(1, 1)
+        .with(&format!("{NO_FFMPEG}{}{wrong}", rules.concat()))
+        .start();
     for (name, fixture) in cameras {
         site.until_running(name);
         let decoded = shows(&site, name, fixture, 2);
@@ -91,7 +93,9 @@ fn audio_that_ffmpeg_does_not_know_either_is_reported_and_the_video_plays() {
         audio: Some("X-FOO/8000"),
         ..Script::default()
     });
-    let site = Site::start_with(1, 1, &(with(Ffmpeg::Legacy) + "hosts = ['*']\n"));
+    let site = Cluster::plan(1, 1)
+        .with(&(with(Ffmpeg::Legacy) + "hosts = ['*']\n"))
+        .start();
     let line = format!("pull add live/a rtsp://{LOGIN}@{}/a --name a", camera.addr);
     site.cli(&line).well("pull add");
     let why = site.until_error("a", "audio");
@@ -100,7 +104,9 @@ fn audio_that_ffmpeg_does_not_know_either_is_reported_and_the_video_plays() {
         "{why}"
     );
     assert!(shows(&site, "a", Fixture::H264, 5).audio.is_empty());
-    site.edges[0].until("/problems", |it| it.to_string().contains("x-foo"));
+    site.edges[0]
+        .api()
+        .until("/problems", |it| it.to_string().contains("x-foo"));
 }
 
 #[test]
@@ -123,10 +129,7 @@ fn odd_cameras_play_and_no_redirect_leaves_the_hosts() {
         steps_back: (path == "back").then_some(2_400),
         ..Script::default()
     });
-    let plan = Plan {
-        edge_keys: "log.filter = 'info,retina=trace'\n".to_owned(),
-        ..Plan::of(1, 1)
-    };
+    let plan = Cluster::plan(1, 1).edge_keys("log.filter = 'info,retina=trace'");
     let site = plan
         .with(&format!("{NO_FFMPEG}hosts = ['{}']\n", camera.addr))
         .start();
@@ -169,7 +172,7 @@ fn odd_cameras_play_and_no_redirect_leaves_the_hosts() {
     });
     assert!(camera.count("OPTIONS odd") >= 2 && camera.count("PLAY odd") == 1);
     assert_eq!(other.count("DESCRIBE foreign"), 0);
-    assert!(!site.cluster.edges[0].process.stderr().contains("retina::"));
+    assert!(!site.edges[0].process.stderr().contains("retina::"));
 }
 
 #[test]
@@ -186,7 +189,7 @@ fn viewers_stay_while_a_pull_leaves_a_frozen_camera_returns_and_repairs_dead_aud
     let more = format!("copy_audio = true\nfallback = ['{}']", url("spare"));
     let rules = ["frozen", "mute", "quiet"]
         .map(|name| pull(name, &format!("live/{name}"), &url(name), &more));
-    let site = Site::start_with(1, 1, &rules.concat());
+    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
     let mut viewers = ["frozen", "mute"].map(|name| {
         site.until_running(name);
         play(&site, 0, name)
@@ -260,13 +263,12 @@ fn g711_becomes_aac_in_step_with_the_video_and_ffmpeg_ends_with_its_whole_group(
         &format!("rtsp://{}/door", camera.addr),
         "",
     );
-    let mut site = Site::start_with(1, 1, &format!("[jobs]\nffmpeg = {script:?}\n{rule}"));
+    let mut site = Cluster::plan(1, 1)
+        .with(&format!("[jobs]\nffmpeg = {script:?}\n{rule}"))
+        .start();
     site.until_running("door");
     plays_with_audio(&site, "live/door");
-    let (url, samples) = (
-        site.cluster.url(0, "live", "door"),
-        folder.path().join("samples"),
-    );
+    let (url, samples) = (site.url(0, "live", "door"), folder.path().join("samples"));
     let arguments = format!("-i {url} -ss 1 -t 1 -ar 8000 -f s8 {}", samples.display());
     encoder(Ffmpeg::Legacy, &arguments)
         .wait(PLAYER)
@@ -305,7 +307,7 @@ fn g711_becomes_aac_in_step_with_the_video_and_ffmpeg_ends_with_its_whole_group(
         (1, &0.into())
     );
 
-    site.cluster.edges[0].process.kill();
+    site.edges[0].process.kill();
     until("the group has ended with its edge", SOON, || {
         followers().is_empty()
     });
@@ -326,11 +328,9 @@ fn ffmpeg_reads_a_camera_whose_audio_the_library_cannot() {
     until("the camera is live", PLAYER, || {
         server.publishes("live/mp2") == 1
     });
-    let site = Site::start_with(
-        1,
-        1,
-        &(with(Ffmpeg::Legacy) + &pull("mp2", "live/mp2", &url, "")),
-    );
+    let site = Cluster::plan(1, 1)
+        .with(&(with(Ffmpeg::Legacy) + &pull("mp2", "live/mp2", &url, "")))
+        .start();
     site.until_running("mp2");
     plays_with_audio(&site, "live/mp2");
     assert!(site.children().values().any(|it| it.contains("concat")));

@@ -6,12 +6,10 @@ use std::time::Instant;
 
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::mediamtx::{MediaMtx, PASSPHRASE};
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
-
-use super::stage::{Site, encoder};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, ports, until};
 
 /// Options with which the sender changes its key several times in a few seconds.
 const REFRESH: &str = "kmrefreshrate=60&kmpreannounce=25";
@@ -67,7 +65,7 @@ fn a_listener_and_a_caller_pull_encrypted_streams_from_libsrt_without_ffmpeg() {
         ),
         pull("wrong", &format!("srt://{guarded}?{secret}-not")),
     ];
-    let site = Site::start_with(1, 1, &rules.concat());
+    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
     let call = format!("srt://{own}?{secret}&{REFRESH}&connect_timeout=30000");
     let mut first = send(&call);
     let why = site.until_error("wrong", "refused");
@@ -77,7 +75,7 @@ fn a_listener_and_a_caller_pull_encrypted_streams_from_libsrt_without_ffmpeg() {
     site.until_job("listener", |it| it["srt"]["round_trip_ms"].is_u64());
     // A second encoder does not disturb the first.
     assert!(!send(&call).wait(PLAYER).status.success());
-    show_the_fixture(&["listener", "caller"].map(|name| site.cluster.url(0, "live", name)));
+    show_the_fixture(&["listener", "caller"].map(|name| site.url(0, "live", name)));
     assert!(site.children().is_empty());
     assert!(site.jobs("listener").unwrap()[0]["error"].is_null());
 
@@ -119,8 +117,8 @@ fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
             &format!("{mediamtx}&streamid=publish:{PLANTED}"),
         ),
     ];
-    let site = Site::start_with(1, 1, &rules.concat());
-    let _publisher = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
+    let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     site.until_running("gosrt");
     let why = site.until_error("refused", "refused");
     assert!(why.contains("(SRT reason 2)"), "{why}");
@@ -138,7 +136,7 @@ fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
     assert!(short.stderr.contains("10 to 80 bytes"), "{}", short.stderr);
     site.until_running("back");
     show_the_fixture(&[
-        site.cluster.url(0, "live", "back"),
+        site.url(0, "live", "back"),
         format!("{ffmpeg}&mode=listener"),
     ]);
     assert_eq!(server.publishes("live/encrypted"), 1);
@@ -149,7 +147,9 @@ fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
 #[test]
 fn the_times_of_an_encoder_advance_after_26_hours() {
     let addr = ports::free(1)[0];
-    let site = Site::start_with(1, 1, &pull("a", &format!("srt://{addr}?mode=listener")));
+    let site = Cluster::plan(1, 1)
+        .with(&pull("a", &format!("srt://{addr}?mode=listener")))
+        .start();
     let mut viewer = Raw::connect(site.public(0), "live").unwrap();
     let stream = viewer.create_stream().unwrap();
     viewer.play(stream, "a").unwrap();

@@ -2,18 +2,18 @@
 
 /// hls.js chooses by how long its downloads take, so a busy machine looks like a slow link.
 mod timed {
-    use selvage_cluster_tests::lab::PLAYER;
     use selvage_cluster_tests::lab::browser::browse;
     use selvage_cluster_tests::lab::fixture::{Fixture, cached};
-    use selvage_cluster_tests::lab::peer::Ffmpeg;
-
-    use crate::jobs::stage::{Site, encoder, variants, with_ffmpeg};
+    use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+    use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
+    use selvage_cluster_tests::lab::playlists::variants;
+    use selvage_cluster_tests::lab::{Cluster, PLAYER};
 
     #[test]
     fn the_page_steps_down_and_up_without_a_stall_and_has_menus_for_quality_and_language() {
         let rule = "[[renditions]]\nstreams = 'live/a'\ntranscode = [{ height = 90, bitrate = '200k' }]\n\
             [[renditions]]\nstreams = 'live/b'\nlanguages = ['en', 'de']\n";
-        let site = Site::start_with(1, 2, &(with_ffmpeg() + rule));
+        let site = Cluster::plan(1, 2).with(&(with_ffmpeg() + rule)).start();
         let file = cached("noise.flv", |path| {
             let source = "-y -f lavfi -i testsrc=s=320x180:r=25,noise=alls=60:allf=t -f lavfi -i sine=r=48000 -t 16";
             let codecs = "-c:v libx264 -preset ultrafast -g 50 -b:v 800k -maxrate 800k -bufsize 400k -pix_fmt yuv420p -c:a aac -b:a 32k";
@@ -30,12 +30,12 @@ mod timed {
                 &format!(
                     "-re -stream_loop -1 -i {} -c copy -f flv {}",
                     file.display(),
-                    site.cluster.url(0, "live", "a")
+                    site.url(0, "live", "a")
                 ),
             ),
             selvage_cluster_tests::lab::peer::publish(
                 Fixture::Multitrack,
-                &site.cluster.url(0, "live", "b"),
+                &site.url(0, "live", "b"),
             ),
         ];
         for edge in [0, 1] {

@@ -5,12 +5,10 @@ use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use selvage_cluster_tests::lab::fixture::Fixture;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, until, until_some};
-
-use super::stage::{
-    Segment, Site, encoder, segments, until_aligned, variants, with_ffmpeg, worker,
-};
+use selvage_cluster_tests::lab::jobs::{with_ffmpeg, worker};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::{Segment, segments, until_aligned, variants};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, until, until_some};
 
 const RULE: &str = "[[renditions]]\nname = 'all'\nstreams = 'live/*'\n\
     transcode = [{ height = 1080, bitrate = '5M' }, { height = 120, bitrate = '100k' }, { name = 'tiny', height = 60, bitrate = '40k' }]\n";
@@ -18,7 +16,7 @@ const RULE: &str = "[[renditions]]\nname = 'all'\nstreams = 'live/*'\n\
 /// A source that is smaller than the rung `120p`.
 const SMALL: &str = "-re -f lavfi -i testsrc=s=96x96:r=25 -f lavfi -i sine -c:v libx264 -preset ultrafast -g 25 -pix_fmt yuv420p -c:a aac";
 
-fn only_child(site: &Site, other_than: i32) -> i32 {
+fn only_child(site: &Cluster, other_than: i32) -> i32 {
     until_some("exactly one FFmpeg runs", PLAYER, || {
         match site.children().into_keys().collect::<Vec<_>>()[..] {
             [child] if child != other_than => Some(child),
@@ -30,15 +28,13 @@ fn only_child(site: &Site, other_than: i32) -> i32 {
 #[test]
 fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
     let access = "[[access.allow]]\nmay = ['play']\non = 'live/rec'\nkey = 'k'\n";
-    let site = Site::start_with(
-        1,
-        1,
-        &format!(
+    let site = Cluster::plan(1, 1)
+        .with(&format!(
             "{}{RULE}{access}[[access.allow]]\nmay = ['play']\non = 'live/a'\n",
             with_ffmpeg()
-        ),
-    );
-    let (edge, url) = (site.public(0), site.cluster.url(0, "live", "a"));
+        ))
+        .start();
+    let (edge, url) = (site.public(0), site.url(0, "live", "a"));
     let mut publisher = peer::publish(Fixture::H264, &url);
     let (_, folders) = variants(edge, "live/a", 3);
     let number = until_aligned(&[edge], &folders, 0);
@@ -66,7 +62,7 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
     drop(publisher);
 
     // The right to play a stream includes its renditions, which are no streams of their own.
-    let mut recorded = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+    let mut recorded = peer::publish(Fixture::H264, &site.url(0, "live", "rec"));
     for path in [
         "/live/rec/@tiny/live.m3u8?",
         "/live/rec.flv?rendition=tiny&",
@@ -89,7 +85,7 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
             .1
             .contains("ENDLIST")
     });
-    let all = site.edges[0].until("/recordings", |it| {
+    let all = site.edges[0].api().until("/recordings", |it| {
         it["recordings"][0]["stream"] == "live/rec"
     });
     assert_eq!(all["recordings"].as_array().unwrap().len(), 1);
@@ -97,13 +93,12 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
 
 #[test]
 fn rungs_above_a_smaller_source_outlast_a_failed_attempt_and_their_worker() {
-    let mut site = Site::start_with(1, 2, &format!("{}{RULE}", with_ffmpeg()));
-    let mut first = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let mut site = Cluster::plan(1, 2)
+        .with(&format!("{}{RULE}", with_ffmpeg()))
+        .start();
+    let mut first = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     let lost = site.until_running("all");
-    let (edge, url) = (
-        site.public(1 - lost),
-        site.cluster.url(1 - lost, "live", "a"),
-    );
+    let (edge, url) = (site.public(1 - lost), site.url(1 - lost, "live", "a"));
     let (_, folders) = variants(edge, "live/a", 3);
     first.kill();
     let _second = encoder(Ffmpeg::Legacy, &format!("{SMALL} -f flv {url}"));
@@ -122,13 +117,13 @@ fn rungs_above_a_smaller_source_outlast_a_failed_attempt_and_their_worker() {
         kill_process(Pid::from_raw(child).unwrap(), Signal::KILL).unwrap();
     }
     until_all_continue();
-    site.cluster.edges[lost].process.kill();
+    site.edges[lost].process.kill();
     until_all_continue();
 }
 
 #[test]
 fn g711_speex_and_nellymoser_get_audio_in_hls() {
-    let site = Site::start_with(1, 1, &with_ffmpeg());
+    let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
     site.cli("transcode add live/* --audio-only --name audio")
         .well("transcode add");
     let file = |name: &str| {
@@ -138,7 +133,7 @@ fn g711_speex_and_nellymoser_get_audio_in_hls() {
             .display()
             .to_string()
     };
-    let url = |name| site.cluster.url(0, "live", name);
+    let url = |name| site.url(0, "live", name);
     let nellymoser = format!(
         "-re -stream_loop -1 -i {} -vn -c:a nellymoser -ar 22050 -ac 1",
         Fixture::H264.path().display()
@@ -213,8 +208,8 @@ fn g711_speex_and_nellymoser_get_audio_in_hls() {
 
 #[test]
 fn a_rendition_that_starts_late_on_slides_has_each_slide_in_its_own_segment() {
-    let site = Site::start_with(1, 1, &with_ffmpeg());
-    let (edge, url) = (site.public(0), site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+    let (edge, url) = (site.public(0), site.url(0, "live", "a"));
     let slides = "-readrate 2 -f lavfi -i testsrc=s=320x256:r=0.5 -c:v libx264 -tune zerolatency -g 1 -pix_fmt yuv420p";
     let _publisher = encoder(
         Ffmpeg::Legacy,
@@ -248,9 +243,9 @@ mod timed {
 
     #[test]
     fn a_ladder_goes_on_with_its_numbers_after_ffmpeg_its_edge_and_an_origin_are_killed() {
-        let mut site = Site::start_with(3, 3, &(with_ffmpeg() + RULE));
+        let mut site = Cluster::plan(3, 3).with(&(with_ffmpeg() + RULE)).start();
         let edge = site.public(2);
-        let _publisher = peer::publish(Fixture::H264, &site.cluster.url(2, "live", "a"));
+        let _publisher = peer::publish(Fixture::H264, &site.url(2, "live", "a"));
         let (playlist, folders) = variants(edge, "live/a", 3);
         assert_eq!(folders, ["/live/a/", "/live/a/@120p/", "/live/a/@tiny/"]);
         assert_eq!(
@@ -292,13 +287,13 @@ mod timed {
         }
 
         let lost = site.until_running("all");
-        site.cluster.edges[lost].process.kill();
+        site.edges[lost].process.kill();
         site.until_job("all", |it| it["state"] == "running" && worker(it) != lost);
         let child = only_child(&site, child);
         goes_on(&mut number);
 
         let leader = site.leader();
-        site.cluster.origins[leader].process.kill();
+        site.origins[leader].process.kill();
         for seen in goes_on(&mut number) {
             let (first, last) = (seen.keys().next().unwrap(), seen.keys().last().unwrap());
             assert_eq!(

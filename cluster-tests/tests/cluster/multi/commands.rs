@@ -1,11 +1,8 @@
 //! `selvage call`, and `selvage publish` to several servers.
 
-use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::{
-    Cluster, Finished, Process, SOON, Viewer, ports, until, until_some,
-};
+use selvage_cluster_tests::lab::{Finished, Process, SOON, ports};
 
-use super::Stage;
+use super::ScriptedCluster;
 
 fn closed(path: &str) -> String {
     format!("rtmp://{}/{path}", ports::free(1)[0])
@@ -13,11 +10,11 @@ fn closed(path: &str) -> String {
 
 #[test]
 fn a_call_is_carried_out_once_or_at_each_server() {
-    let stage = Stage::start(&["a", "b"]);
+    let setup = ScriptedCluster::start(&["a", "b"]);
     let call = |words: &[&str]| -> Finished {
         Process::selvage("call", [&["call"], words].concat()).wait(SOON)
     };
-    let (one, other, closed) = (stage.url(0, "a"), stage.url(1, "a"), closed("app/a"));
+    let (one, other, closed) = (setup.url(0, "a"), setup.url(1, "a"), closed("app/a"));
     assert_eq!(
         call(&[&closed, &one, &other, "add", "-5"])
             .well("call")
@@ -27,7 +24,7 @@ fn a_call_is_carried_out_once_or_at_each_server() {
     let who = call(&["--connect-arg", "\"amy\"", &one, "who", "1", "{}"]);
     assert_eq!(who.well("call").stdout, "\"amy/2\"\n");
 
-    let elsewhere = stage.url(1, "b");
+    let elsewhere = setup.url(1, "b");
     let each = call(&["--each", &one, &elsewhere, "add", "2"])
         .well("call")
         .stdout;
@@ -60,44 +57,4 @@ fn a_call_is_carried_out_once_or_at_each_server() {
             });
         }
     });
-}
-
-#[test]
-fn a_publish_reaches_two_clusters_and_outlives_an_edge() {
-    let (mut cluster, other) = (Cluster::start(1, 3), Cluster::start(1, 1));
-    let viewers =
-        [cluster.edges[2].addr, other.edges[0].addr].map(|edge| Viewer::play(edge, "live", "a"));
-    let (file, closed) = (Fixture::H264.path().display().to_string(), closed("live/a"));
-    let urls = [
-        cluster.url(0, "live", "a"),
-        cluster.url(1, "live", "a"),
-        other.url(0, "live", "a"),
-    ];
-    let publish =
-        |words: &[&str]| Process::selvage("publish", [&["publish", &file], words].concat());
-    let mut publisher = publish(&["--loop", &closed, &urls[0], &urls[1], &urls[2]]);
-    let standby = until_some("an edge is on standby", SOON, || {
-        let mut edges = cluster.edges.iter();
-        edges.position(|edge| edge.process.stderr().contains("standing by"))
-    });
-    until("both clusters have the stream", SOON, || {
-        viewers.iter().all(|it| it.count() > 10)
-    });
-    cluster.edges[1 - standby].process.kill();
-    for viewer in &viewers {
-        let before = viewer.count();
-        until("the stream continues", SOON, || {
-            viewer.count() > before + 30
-        });
-    }
-    assert!(
-        publisher.stderr().contains(&closed),
-        "{}",
-        publisher.stderr()
-    );
-    publisher.terminate();
-    publisher.wait(SOON).well("publish");
-
-    let all = publish(&["--all", &other.url(0, "live", "b"), &closed]).wait(SOON);
-    assert_eq!(all.status.code(), Some(3), "{all:?}");
 }

@@ -8,7 +8,7 @@ use client::{
 };
 use selvage_cluster_tests::lab::{Cluster, Process, SOON, stays_async, until_async, until_seen};
 
-use super::Stage;
+use super::ScriptedCluster;
 use super::facade::{Facade, connect_plain, open_plain, so};
 use super::relay::Relay;
 
@@ -114,8 +114,8 @@ async fn the_request_numbers_stay_right_after_a_close_a_lock_and_a_second_connec
 
 #[tokio::test]
 async fn a_dismissal_by_the_script_is_final() {
-    let stage = Stage::start(&["a"]);
-    let urls = [stage.url(0, "a"), stage.url(1, "a")];
+    let setup = ScriptedCluster::start(&["a"]);
+    let urls = [setup.url(0, "a"), setup.url(1, "a")];
     let amy = Facade::open("amy", &urls).await;
     let watcher = Process::selvage("watch", ["so", "watch", &urls[0], &urls[1], "open/a"]);
     until_async("it watches", SOON, || watcher.stdout().contains("clear")).await;

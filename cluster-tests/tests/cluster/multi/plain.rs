@@ -6,7 +6,7 @@ use client::{
 };
 use selvage_cluster_tests::lab::SOON;
 
-use super::Stage;
+use super::ScriptedCluster;
 
 async fn connect(url: String, options: &Options) -> (NetConnection, NetEvents) {
     let target = Target::connection(&url).unwrap();
@@ -16,12 +16,12 @@ async fn connect(url: String, options: &Options) -> (NetConnection, NetEvents) {
 /// Released clients name their session, and nothing else.
 #[tokio::test]
 async fn the_connections_of_a_released_client_are_one_client_and_get_plain_calls() {
-    let stage = Stage::start(&["a"]);
+    let setup = ScriptedCluster::start(&["a"]);
     let options = Options::player()
         .with_args(["amy".into()])
         .identify(SessionId(7));
-    let (_first, mut events) = connect(stage.url(0, "a"), &options).await;
-    let (second, _) = connect(stage.url(1, "a"), &options).await;
+    let (_first, mut events) = connect(setup.url(0, "a"), &options).await;
+    let (second, _) = connect(setup.url(1, "a"), &options).await;
     assert_eq!(second.call("add", []).await.unwrap(), 1.0.into());
     assert_eq!(second.call("events", []).await.unwrap(), "+amy".into());
     for expected in [("welcome", "amy".into()), ("added", Value::from(1.0))] {
@@ -41,9 +41,9 @@ async fn the_connections_of_a_released_client_are_one_client_and_get_plain_calls
 
 #[tokio::test]
 async fn updates_over_a_net_connection_lose_nothing_and_report_a_refusal() {
-    let stage = Stage::start(&["a"]);
+    let setup = ScriptedCluster::start(&["a"]);
     let open = async |edge, name| {
-        let (connection, _) = connect(stage.url(edge, "a"), &Options::player()).await;
+        let (connection, _) = connect(setup.url(edge, "a"), &Options::player()).await;
         let opened = SharedObject::connect(&connection, name, ObjectKind::Temporary).await;
         (opened.unwrap().0, connection)
     };

@@ -8,7 +8,7 @@ use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{Cluster, Process, SOON, until, until_async, until_seen};
 use tokio::task::JoinSet;
 
-use super::Stage;
+use super::ScriptedCluster;
 use super::facade::{Facade, connect_plain, open_plain, so};
 use super::relay::Relay;
 
@@ -170,8 +170,8 @@ async fn a_client_is_told_while_its_edge_has_no_origin() {
 
 #[tokio::test]
 async fn each_connection_presents_a_fresh_token() {
-    let stage = Stage::start(&["a"]);
-    let valve = Valve::before(stage.cluster.edges[0].addr);
+    let setup = ScriptedCluster::start(&["a"]);
+    let valve = Valve::before(setup.cluster.edges[0].addr);
     let (amy, calls) = (Facade::new("amy"), Arc::new(AtomicU32::new(0)));
     let counted = Arc::clone(&calls);
     // The second call fails, and is followed by another.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use client::Need;
 use selvage_cluster_tests::lab::{SOON, ports, stays, until};
 
-use super::Stage;
+use super::ScriptedCluster;
 use super::program::{Language, Program};
 use super::relay::Relay;
 
@@ -47,8 +47,8 @@ fn run(language: Language) {
         ("shut", a_repeated_write_without_access_ends),
         ("count", updates_lose_nothing_and_report_a_refusal),
     ];
-    let stage = Stage::start(&scenarios.map(|(instance, _)| instance));
-    let edges = [0, 1].map(|edge| stage.cluster.edges[edge].addr);
+    let setup = ScriptedCluster::start(&scenarios.map(|(instance, _)| instance));
+    let edges = [0, 1].map(|edge| setup.cluster.edges[edge].addr);
     std::thread::scope(|scope| {
         for (instance, scenario) in scenarios {
             let thread = std::thread::Builder::new().name(instance.to_owned());

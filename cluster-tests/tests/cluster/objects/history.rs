@@ -8,69 +8,13 @@
 use std::time::{Duration, Instant};
 
 use model::ObjectKind;
-use rustix::process::Signal;
-use selvage_cluster_tests::judge::{self, Answer, Recorder};
-use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::objects::{
-    Member, PATIENT_EDGE, is_made, remove, set, until_level,
-};
+use selvage_cluster_tests::judge;
+use selvage_cluster_tests::judge::{Answer, Recorder};
+use selvage_cluster_tests::lab::objects::{Member, PATIENT_EDGE, is_made, set, until_level};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, stays_async, until, until_async};
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn four_concurrent_writers_at_two_edges_see_one_history() {
-    let cluster = Cluster::start(3, 2);
-    let recorder = Recorder::new("four clients", 0);
-    let mut writers = Vec::new();
-    for client in 0..4_u32 {
-        let edge = cluster.edges[client as usize % 2].addr;
-        let member = Member::join(edge, "board", client, &recorder)
-            .await
-            .unwrap();
-        writers.push(tokio::spawn(async move {
-            let mut refused = 0;
-            for round in 0..60 {
-                let value = format!("{client}.{round}");
-                let own = format!("own{client}");
-                let ops = match round % 4 {
-                    0 => vec![set("all", &value)],
-                    1 => vec![set(&own, &value), set("all", &value)],
-                    2 => vec![remove("all"), set(&own, &value)],
-                    _ => vec![set(&own, &value)],
-                };
-                let wanted = ops.len();
-                let answer = member.write(ops).await;
-                let Answer::Written { refused: no, .. } = answer else {
-                    panic!("{value} of client {client} became {answer:?}");
-                };
-                refused += no.len();
-                assert!(
-                    no.is_empty() || round % 4 != 3,
-                    "nobody else writes {own}, and {value} was refused: {no:?}"
-                );
-                assert!(no.len() < wanted || wanted == 1, "{own} was refused too");
-            }
-            (member, refused)
-        }));
-    }
-    let mut members = Vec::new();
-    let mut refused = 0;
-    for writer in writers {
-        let (member, count) = writer.await.expect("no fault");
-        refused += count;
-        members.push(member);
-    }
-    let all: Vec<&Member> = members.iter().collect();
-    until_level(&all).await;
-    let slots = members[0].look(|seen| seen.slots.clone());
-    for member in &members {
-        assert_eq!(member.look(|seen| seen.slots.clone()), slots);
-    }
-    println!("240 writes, {refused} steps of them refused");
-    judge::demand(&recorder.history());
-}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_concurrent_writes_to_a_slot_one_is_refused_with_the_others_value() {
@@ -123,71 +67,6 @@ async fn race(cluster: &Cluster, recorder: &Recorder) -> [Member; 2] {
     [a.unwrap(), b.unwrap()]
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn persistent_objects_survive_the_death_of_all_origins_at_once() {
-    let mut cluster = Cluster::start(3, 2);
-    let recorder = Recorder::new("all origins die", 0);
-    let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
-    let a = Member::join_kept(edges[0], "kept", 0, &recorder)
-        .await
-        .unwrap();
-    for round in 0..20 {
-        let slot = format!("s{}", round % 7);
-        assert!(is_made(&a.set(&slot, &format!("{round}")).await));
-    }
-    assert!(is_made(&a.write(vec![remove("s3")]).await));
-    let (version, slots) = a.look(|seen| (seen.version, seen.slots.clone()));
-
-    for origin in &mut cluster.origins {
-        origin.process.signal(Signal::KILL);
-    }
-    for origin in &mut cluster.origins {
-        origin.process.kill();
-    }
-    for origin in &mut cluster.origins {
-        origin.start_again();
-    }
-
-    let fresh = Node::edge(2, &addrs(&cluster), &[]);
-    for (client, edge) in [edges[1], fresh.addr].into_iter().enumerate() {
-        let client = u32::try_from(client).unwrap() + 1;
-        let late = until_joined(edge, "kept", client, &recorder).await;
-        assert_eq!(
-            late.look(|seen| (seen.version, seen.slots.clone())),
-            (version, slots.clone())
-        );
-    }
-    assert_eq!(a.over(), None, "the client's connection was closed");
-    until_made(&a, "s0", "after").await;
-    judge::demand(&recorder.history());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_single_origin_keeps_persistent_objects_over_a_restart() {
-    let mut cluster = Cluster::start(1, 1);
-    let recorder = Recorder::new("one origin", 0);
-    let edge = cluster.edges[0].addr;
-    let a = Member::join_kept(edge, "kept", 0, &recorder).await.unwrap();
-    for round in 0..10 {
-        assert!(is_made(&a.set("slot", &format!("{round}")).await));
-    }
-    let (version, slots) = a.look(|seen| (seen.version, seen.slots.clone()));
-    cluster.origins[0].restart();
-    let fresh = Node::edge(1, &addrs(&cluster), &[]);
-    let late = until_joined(fresh.addr, "kept", 1, &recorder).await;
-    assert_eq!(
-        late.look(|seen| (seen.version, seen.slots.clone())),
-        (version, slots)
-    );
-    until_made(&a, "slot", "after").await;
-    judge::demand(&recorder.history());
-}
-
-/// The addresses of a cluster's origins.
-fn addrs(cluster: &Cluster) -> Vec<std::net::SocketAddr> {
-    cluster.origins.iter().map(|origin| origin.addr).collect()
-}
-
 /// Whether the first origin has an object.
 fn has_object(cluster: &Cluster) -> bool {
     let (_, page) = http::get(cluster.origins[0].http, "/metrics").unwrap();
@@ -207,38 +86,6 @@ async fn begins_anew(cluster: &Cluster, edges: &[std::net::SocketAddr], version:
         assert!(slots.is_empty(), "{slots:?}");
         assert!(now > version, "version {now} came after {version}");
     }
-}
-
-/// Uses a persistent object as soon as it is available.
-async fn until_joined(
-    edge: std::net::SocketAddr,
-    name: &str,
-    client: u32,
-    recorder: &Recorder,
-) -> Member {
-    let mut why = String::new();
-    let started = Instant::now();
-    while started.elapsed() < SOON {
-        match Member::join_kept(edge, name, client, recorder).await {
-            Ok(member) => return member,
-            Err(error) => why = error.to_string(),
-        }
-    }
-    panic!("client {client} cannot use {name}: {why}")
-}
-
-/// Writes until it succeeds, with another value each time.
-async fn until_made(member: &Member, slot: &str, value: &str) {
-    let (mut answers, started) = (Vec::new(), Instant::now());
-    for round in (0_u32..).take_while(|_| started.elapsed() < SOON) {
-        let answer = member.set(slot, &format!("{value}.{round}")).await;
-        let made = is_made(&answer);
-        answers.push(answer);
-        if made {
-            return;
-        }
-    }
-    panic!("no write was made: {answers:?}")
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

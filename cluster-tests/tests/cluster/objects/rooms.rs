@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::access::{SIGNING_SECRET, token};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::objects::PATIENT_EDGE;
 use selvage_cluster_tests::lab::process::Launch;
@@ -13,8 +14,6 @@ use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::{Cluster, SOON, Settings, ports, until};
-
-use crate::access::stage::{SIGNING_SECRET, token};
 
 const CHANGE: u8 = 4;
 const SEND: u8 = 6;

@@ -151,7 +151,7 @@ fn refusals_are_found_with_their_cause_and_without_secrets() {
         "apps.event_time = '60s'\napps.folder = '{}'",
         apps.path().display()
     );
-    let mut traced = Traced::start(1, &origin, &[KEYS, &asking]);
+    let traced = Traced::start(1, &origin, &[KEYS, &asking]);
     let (ruled, asking) = (traced.edge(0), traced.edge(1));
 
     for (verb, name) in [("publish", "club/a"), ("play", "club/b")] {
@@ -468,7 +468,7 @@ fn a_frame_is_followed_through_hls_ffmpeg_and_a_push() {
     let settings = format!(
         "trace.frames = 1\n{}[[push]]\nname = 'copy'\nstreams = 'live/a'\nurl = '{}'\n\
          [[renditions]]\nstreams = 'live/a'\ntranscode = [{{ height = 36, bitrate = '30k' }}]\n",
-        crate::jobs::stage::with_ffmpeg(),
+        selvage_cluster_tests::lab::jobs::with_ffmpeg(),
         destination.url(0, "live", "b")
     );
     let traced = Traced::start(1, "", &[&settings]);

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use netlab::Impairment;
 use selvage_cluster_tests::fixture::encoded;
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 use selvage_cluster_tests::lab::weather::Weather;
 use selvage_cluster_tests::lab::{Cluster, Collector, PLAYER, Process, until, until_some};
 
-use crate::jobs::stage::encoder;
 use crate::srt::caller::Caller;
 use crate::webrtc::caller::until_answered;
 
@@ -55,7 +54,7 @@ fn both_leave_spans(collector: &Collector, protocol: &str, [starved, cut]: [&Wea
 
 #[test]
 fn srt_viewers_that_are_starved_or_cut_off_leave_spans() {
-    let (collector, mut cluster, _encoders) = start();
+    let (collector, cluster, _encoders) = start();
     let edge = cluster.srt(0);
     let [starved, cut] = ["read:live/starved", "read:live/cut"].map(|id| {
         let weather = Weather::before(edge, &Impairment::default(), 1);

@@ -50,7 +50,7 @@ const KEY_EVERY: u32 = 4;
 const GRACE: Duration = Duration::from_secs(8);
 
 /// What all clients share.
-struct Stage {
+struct Workload {
     front: Front,
     /// The number of the current frame of each stream.
     sent: [AtomicU32; STREAMS],
@@ -64,7 +64,7 @@ struct Stage {
     faults: Mutex<Vec<String>>,
 }
 
-impl Stage {
+impl Workload {
     fn target(&self, stream: usize) -> Target {
         let url = format!("rtmp://{}/live/s{stream}", self.front.addr);
         url.parse().expect("an address")
@@ -119,7 +119,7 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
     let mut nodes = Nodes::start(&recording.args(), edges, &draining.args());
     nodes.deploy();
     let doors = nodes.edges.iter().map(|edge| (edge.addr, edge.http));
-    let stage = Arc::new(Stage {
+    let workload = Arc::new(Workload {
         front: Front::start(doors).await,
         sent: Default::default(),
         phase: AtomicUsize::new(0),
@@ -129,25 +129,29 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
         faults: Mutex::default(),
     });
     let publishers: Vec<_> = (0..STREAMS)
-        .map(|stream| tokio::spawn(publish(Arc::clone(&stage), stream)))
+        .map(|stream| tokio::spawn(publish(Arc::clone(&workload), stream)))
         .collect();
     until_async("all publish", SOON, || {
-        let mut sent = stage.sent.iter();
+        let mut sent = workload.sent.iter();
         sent.all(|sent| sent.load(Ordering::Relaxed) > KEY_EVERY)
     })
     .await;
     let viewers: Vec<_> = (0..viewers)
-        .map(|number| Viewer::start(&stage, number))
+        .map(|number| Viewer::start(&workload, number))
         .collect();
     until_async("all watch", SOON, || {
         viewers.iter().all(|viewer| viewer.newest() > 0)
     })
     .await;
-    destination.watch(&stage);
+    destination.watch(&workload);
     destination.until_past(0).await;
     let recorder = Recorder::new("rolling", 0);
     let edges: Vec<_> = nodes.edges.iter().map(|edge| edge.addr).collect();
-    let writer = tokio::spawn(write(Arc::clone(&stage), edges.clone(), recorder.clone()));
+    let writer = tokio::spawn(write(
+        Arc::clone(&workload),
+        edges.clone(),
+        recorder.clone(),
+    ));
     let callers: Vec<_> = edges.iter().map(|it| keep_calling(*it, "room")).collect();
     println!("all are there after {:?}", started.elapsed());
 
@@ -156,16 +160,16 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
         phases.rotate_left(edges.len());
     }
     for phase in phases {
-        stage.phase.store(phase, Ordering::Relaxed);
+        workload.phase.store(phase, Ordering::Relaxed);
         nodes.restart(phase).await;
         // Every client has noticed this restart before the next one begins.
-        let ends = stage
+        let ends = workload
             .sent
             .each_ref()
             .map(|sent| sent.load(Ordering::Relaxed));
-        let writes = stage.writes.load(Ordering::Relaxed);
+        let writes = workload.writes.load(Ordering::Relaxed);
         until_async("the writer goes on", SOON, || {
-            stage.writes.load(Ordering::Relaxed) >= writes + 5
+            workload.writes.load(Ordering::Relaxed) >= writes + 5
         })
         .await;
         for viewer in &viewers {
@@ -187,12 +191,12 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
         .await;
     }
 
-    stage.over.store(true, Ordering::Relaxed);
+    workload.over.store(true, Ordering::Relaxed);
     for publisher in publishers {
         publisher.await.expect("no publisher panics");
     }
     writer.await.expect("the writer does not panic");
-    let writes = stage.writes.load(Ordering::Relaxed);
+    let writes = workload.writes.load(Ordering::Relaxed);
     // The judge takes the final version from the connections that are still open.
     let mut readers = Vec::new();
     for (edge, number) in edges.iter().zip(1_000..) {
@@ -200,20 +204,20 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
         readers.push(reader.await.expect("every edge has the object"));
     }
     judge::demand(&recorder.history());
-    let closed = stage.closed.lock().clone();
+    let closed = workload.closed.lock().clone();
     judge_closed(&closed, nodes.edges.len());
     let mut pictures = 0;
     for viewer in &viewers {
         pictures += viewer.judge();
     }
-    let faults = stage.faults.lock().clone();
+    let faults = workload.faults.lock().clone();
     assert!(faults.is_empty(), "{faults:#?}");
     let calls = callers.iter().flat_map(|it| it.look(<[Call]>::to_vec));
     let overlap = instances::overlap(&calls.collect::<Vec<_>>());
     assert_eq!(overlap, None, "two origins ran the instance");
     until_ok(SOON, || {
         let errors = (0..STREAMS).filter_map(|stream| {
-            let last = stage.sent[stream].load(Ordering::Relaxed);
+            let last = workload.sent[stream].load(Ordering::Relaxed);
             judge_recording(edges[0], stream, last, &viewers).err()
         });
         let errors = errors.collect::<Vec<_>>().join("; ");
@@ -224,7 +228,7 @@ async fn roll(order: Order, edges: usize, viewers: usize) -> push::Destination {
          in all, {writes} writes acknowledged, after {:?}",
         viewers.len(),
         closed.len(),
-        stage.front.taken(),
+        workload.front.taken(),
         started.elapsed()
     );
     destination
@@ -368,32 +372,32 @@ struct Viewer {
 }
 
 impl Viewer {
-    fn start(stage: &Arc<Stage>, number: usize) -> Self {
+    fn start(workload: &Arc<Workload>, number: usize) -> Self {
         let stream = number % STREAMS;
         // Half of each stream's viewers follow ReconnectRequests.
         let follows = (number / STREAMS).is_multiple_of(2);
         let seen = Arc::default();
-        let (stage, kept) = (Arc::clone(stage), Arc::clone(&seen));
+        let (workload, kept) = (Arc::clone(workload), Arc::clone(&seen));
         let task = async move {
-            while !stage.is_over() {
+            while !workload.is_over() {
                 let (place, error) = if follows {
                     let options = Options::player().following();
-                    match Player::open(&stage.target(stream), &options).await {
+                    match Player::open(&workload.target(stream), &options).await {
                         Ok(player) => (0, watch(player, &kept).await),
                         Err(error) => (0, error),
                     }
                 } else {
-                    plain(&stage, stream, &kept).await
+                    plain(&workload, stream, &kept).await
                 };
-                if stage.is_over() {
+                if workload.is_over() {
                     return;
                 }
                 if follows {
-                    stage.fault(format!("viewer {number} of s{stream}: {error}"));
+                    workload.fault(format!("viewer {number} of s{stream}: {error}"));
                 } else {
-                    let phase = stage.phase.load(Ordering::Relaxed);
+                    let phase = workload.phase.load(Ordering::Relaxed);
                     println!("phase {phase}: plain viewer {number} at edge {place}: {error}");
-                    let mut closed = stage.closed.lock();
+                    let mut closed = workload.closed.lock();
                     closed.push((phase, place, number));
                 }
             }
@@ -445,16 +449,16 @@ impl Viewer {
 
 /// Plays like a client without support for ReconnectRequests, until it is disconnected. Returns
 /// the edge and the reason.
-async fn plain(stage: &Stage, stream: usize, seen: &Mutex<Seen>) -> (usize, Error) {
+async fn plain(workload: &Workload, stream: usize, seen: &Mutex<Seen>) -> (usize, Error) {
     let place = AtomicUsize::new(usize::MAX);
     let played = async {
-        let target = stage.target(stream);
-        let socket = TcpStream::connect(stage.front.addr)
+        let target = workload.target(stream);
+        let socket = TcpStream::connect(workload.front.addr)
             .await
             .map_err(Error::Io)?;
         let from = socket.local_addr().map_err(Error::Io)?;
         let connection = Connection::over(Box::new(socket), &target, &Options::player()).await?;
-        place.store(stage.front.edge_of(from).unwrap(), Ordering::Relaxed);
+        place.store(workload.front.edge_of(from).unwrap(), Ordering::Relaxed);
         // While the plain publisher is away, the default would play its recording.
         let live = PlayRequest {
             start: PlayStart::Live,
@@ -490,23 +494,23 @@ async fn watch(mut player: Player, seen: &Mutex<Seen>) -> Error {
 }
 
 /// Publishes numbered frames until the test ends.
-async fn publish(stage: Arc<Stage>, stream: usize) {
+async fn publish(workload: Arc<Workload>, stream: usize) {
     let mut options = Options::publisher();
     if stream != PLAIN {
         options = options.following();
     }
     let mut number = 0;
     let mut tries = 0;
-    while !stage.is_over() {
+    while !workload.is_over() {
         tries += 1;
         let published = async {
-            let mut publisher = Publisher::open(&stage.target(stream), &options).await?;
-            publish_on(&stage, stream, &mut publisher, &mut number).await?;
+            let mut publisher = Publisher::open(&workload.target(stream), &options).await?;
+            publish_on(&workload, stream, &mut publisher, &mut number).await?;
             publisher.close().await
         };
         if let Err(error) = published.await {
             if stream != PLAIN {
-                stage.fault(format!("the publisher of s{stream}: {error}"));
+                workload.fault(format!("the publisher of s{stream}: {error}"));
             } else {
                 println!("the plain publisher: {error}");
             }
@@ -516,7 +520,7 @@ async fn publish(stage: Arc<Stage>, stream: usize) {
 }
 
 async fn publish_on(
-    stage: &Stage,
+    workload: &Workload,
     stream: usize,
     publisher: &mut Publisher,
     number: &mut u32,
@@ -530,7 +534,7 @@ async fn publish_on(
     *number = number.next_multiple_of(KEY_EVERY);
     let mut due = tokio::time::interval(PICTURE);
     due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    while !stage.is_over() {
+    while !workload.is_over() {
         tokio::select! {
             biased;
             ended = publisher.idle() => match ended? {},
@@ -551,18 +555,18 @@ async fn publish_on(
                 Bytes::from_static(&[0xaf, 1, 0x21, 0, 3]),
             )
             .await?;
-        stage.sent[stream].store(*number, Ordering::Relaxed);
+        workload.sent[stream].store(*number, Ordering::Relaxed);
         *number += 1;
     }
     Ok(())
 }
 
 /// Writes to one object, one value after the other, at any edge that accepts the client.
-async fn write(stage: Arc<Stage>, edges: Vec<SocketAddr>, recorder: Recorder) {
+async fn write(workload: Arc<Workload>, edges: Vec<SocketAddr>, recorder: Recorder) {
     let mut round = 0;
     let mut pause = tokio::time::interval(Duration::from_millis(100));
     let mut seats = (0_u32..).zip(edges.iter().cycle());
-    while !stage.is_over() {
+    while !workload.is_over() {
         let Some((seat, edge)) = seats.next() else {
             break;
         };
@@ -570,11 +574,11 @@ async fn write(stage: Arc<Stage>, edges: Vec<SocketAddr>, recorder: Recorder) {
         let Ok(member) = Member::join_kept(*edge, "board", seat, &recorder).await else {
             continue;
         };
-        while !stage.is_over() && member.over().is_none() {
+        while !workload.is_over() && member.over().is_none() {
             pause.tick().await;
             let answer = member.set("slot", &round.to_string()).await;
             let made = usize::from(matches!(answer, Answer::Written { .. }));
-            stage.writes.fetch_add(made, Ordering::Relaxed);
+            workload.writes.fetch_add(made, Ordering::Relaxed);
             round += 1;
         }
     }

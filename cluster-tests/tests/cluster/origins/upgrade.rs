@@ -36,14 +36,14 @@ fn recordings() -> [(&'static str, Vec<FrameId>); 2] {
 }
 
 /// One origin and one edge.
-struct Site {
+struct Installation {
     launch: Launch,
     origin: Process,
     edge: Node,
     admin: String,
 }
 
-impl Site {
+impl Installation {
     /// `origin` is the command for the origin, without arguments.
     fn start(launch: Launch, mut origin: Command, data: &Path) -> Self {
         origin.args(["origin", "--id", "origin-0", "--listen", &ports::any()]);
@@ -116,7 +116,7 @@ fn read_object(edge: SocketAddr) -> String {
 
 /// Lets a program write a data folder with everything that an origin keeps.
 fn write_data(launch: &Launch, data: &Path) {
-    let mut site = Site::start(launch.clone(), launch.command(), data);
+    let mut site = Installation::start(launch.clone(), launch.command(), data);
     let (edge, inputs) = (site.edge.addr, tempfile::tempdir().unwrap());
     let input = |name: &str, content: &[u8]| {
         let path = inputs.path().join(name);
@@ -156,13 +156,13 @@ fn opens_whole(written: &Path) {
     let data = tempfile::tempdir().unwrap();
     copy(written, data.path()).unwrap();
     // The first start migrates the folder, and the second one must find the result.
-    let mut first = Site::start(Launch::default(), selvage(), data.path());
+    let mut first = Installation::start(Launch::default(), selvage(), data.path());
     first.has_recordings();
     first.origin.terminate();
     first.origin.wait(SOON).well("the origin");
     drop(first.edge);
 
-    let site = Site::start(Launch::default(), selvage(), data.path());
+    let site = Installation::start(Launch::default(), selvage(), data.path());
     let edge = site.edge.addr;
     site.has_recordings();
     assert_eq!(read_object(edge), "42");
@@ -228,7 +228,7 @@ fn a_new_cluster_lists_and_plays_the_bucket_of_a_release() {
     origin.env("AWS_REGION", "us-east-1");
     origin.env("SELVAGE_CONFIG", settings.args()[1]);
     let data = tempfile::tempdir().unwrap();
-    let site = Site::start(Launch::default(), origin, data.path());
+    let site = Installation::start(Launch::default(), origin, data.path());
     site.has_recordings();
     site.appends();
 }

@@ -3,20 +3,19 @@
 use std::fs;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::access::{SIGNING_SECRET, token};
+use selvage_cluster_tests::lab::api::{TOKEN, len};
 use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::http::{self, Request};
-use selvage_cluster_tests::lab::process::{PLANTED, selvage};
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{Cluster, Process, SOON, ports, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, SOON, until, until_ok};
 use serde_json::Value;
 
 use super::scene::{Scene, Timeouts};
-use crate::access::stage::{SIGNING_SECRET, token};
-use crate::product::site::{Plan, Site, TOKEN, len};
 
 #[test]
 fn doctor_has_an_exit_code_for_each_verdict() {
-    let mut scene = Scene::start(Timeouts::Quick, Plan::of(1, 1));
+    let mut scene = Scene::start(Timeouts::Quick, Cluster::plan(1, 1));
     let says = |scene: &Scene, line: &str, code: i32, text: &str| {
         until_ok(SOON, || match scene.site.cli(line) {
             it if it.status.code() == Some(code) && it.stdout.contains(text) => Ok(()),
@@ -49,32 +48,8 @@ fn doctor_has_an_exit_code_for_each_verdict() {
     says(&scene, "doctor live/other", 3, "");
     let _other = Camera::start(scene.site.public(0), "other");
     says(&scene, "doctor live/other", 0, "OK");
-    scene.site.cluster.edges[0].process.kill();
+    scene.site.edges[0].process.kill();
     says(&scene, "doctor", 3, "");
-}
-
-#[test]
-fn nodes_and_doctor_name_a_draining_edge_until_it_has_ended() {
-    let mut plan = Plan::of(1, 2);
-    plan.edge_keys += "drain_grace = '1h'\n";
-    let mut site = plan.start();
-    let camera = Camera::start(site.public(1), "a");
-    site.origins[0].until("/problems", |it| len(&it["unreported"]) == 0);
-    site.cluster.edges[1].process.terminate();
-    let verdict = |site: &Site| site.cli("doctor").stdout.lines().next().unwrap().to_owned();
-    until("doctor names the edge", SOON, || {
-        verdict(&site) == "OK: no warnings; draining: edge-1"
-    });
-    until_ok(SOON, || {
-        let table = site.cli("nodes").well("nodes").stdout;
-        let edges = table.lines().filter(|it| it.starts_with("edge-"));
-        let states = edges.filter_map(|it| it.split_whitespace().nth(2));
-        states.eq(["up", "draining"]).then_some(()).ok_or(table)
-    });
-    drop(camera);
-    let edge = &mut site.cluster.edges[1].process;
-    until("the edge has ended", SOON, || edge.ended().is_some());
-    assert!(!verdict(&site).contains("draining"));
 }
 
 #[test]
@@ -85,8 +60,12 @@ fn a_kick_of_a_pull_ends_its_publish_and_a_ban_is_refused() {
         "[[pull]]\nname = 'camera'\nstreams = 'live/a'\nurl = '{}'\n",
         source.url(0, "live", "a")
     );
-    let site = Site::start_with(1, 2, &rule);
-    for api in [&site.origins[0], &site.edges[0], &site.edges[1]] {
+    let site = Cluster::plan(1, 2).with(&rule).start();
+    for api in [
+        &site.origins[0].api(),
+        &site.edges[0].api(),
+        &site.edges[1].api(),
+    ] {
         for by in ["client", "stream"] {
             let stream = api.until("/streams/live/a", |it| {
                 it["publisher"]["protocol"] == "pull"
@@ -122,8 +101,10 @@ fn a_kick_of_a_pull_ends_its_publish_and_a_ban_is_refused() {
 
 #[test]
 fn a_ban_and_a_revocation_succeed_only_when_they_are_in_force_at_every_edge() {
-    let mut site = Site::start_with(1, 2, "[access]\ntrust_loopback = false\n");
-    let api = site.origins[0].clone();
+    let mut site = Cluster::plan(1, 2)
+        .with("[access]\ntrust_loopback = false\n")
+        .start();
+    let api = site.origins[0].api();
     let key = api.must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
     let _camera = Camera::start(site.public(1), key["key"].as_str().unwrap());
     api.must("DELETE /keys/amy");
@@ -135,7 +116,7 @@ fn a_ban_and_a_revocation_succeed_only_when_they_are_in_force_at_every_edge() {
         "NetStream.Publish.Start"
     );
 
-    site.cluster.edges[1].process.freeze();
+    site.edges[1].process.freeze();
     for _ in 0..2 {
         let (status, refusal) = api.ask(r#"POST /kicks {"address":"192.0.2.7","seconds":60}"#);
         assert!(
@@ -143,7 +124,7 @@ fn a_ban_and_a_revocation_succeed_only_when_they_are_in_force_at_every_edge() {
             "{refusal}"
         );
     }
-    site.cluster.edges[1].process.thaw();
+    site.edges[1].process.thaw();
     until("the edge confirms again", SOON, || {
         api.ask("DELETE /bans/192.0.2.7").0 != 503
     });
@@ -152,15 +133,13 @@ fn a_ban_and_a_revocation_succeed_only_when_they_are_in_force_at_every_edge() {
 
 #[test]
 fn the_export_of_a_damaged_recording_writes_the_rest_and_fails() {
-    let site = Site::start(1, 1);
+    let site = Cluster::plan(1, 1).start();
     site.cli(&format!(
         "record import {} vod/film",
         Fixture::H264.path().display()
     ))
     .well("import");
-    let folder = site.cluster.origins[0]
-        .data()
-        .join("recordings/vod/_definst_/film");
+    let folder = site.origins[0].data().join("recordings/vod/_definst_/film");
     let segment = fs::read_dir(folder)
         .unwrap()
         .map(|it| it.unwrap().path())
@@ -181,11 +160,11 @@ fn a_refused_token_is_explained_and_an_accepted_one_names_its_user() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("secret");
     fs::write(&file, SIGNING_SECRET).unwrap();
-    let site = Site::start_with(
-        1,
-        1,
-        &format!("[access.tokens]\nabout = ['play']\nkey_file = {file:?}\n"),
-    );
+    let site = Cluster::plan(1, 1)
+        .with(&format!(
+            "[access.tokens]\nabout = ['play']\nkey_file = {file:?}\n"
+        ))
+        .start();
     let (good, other) = (
         token(r#"{"on":"live/a","sub":"amy\n@example.com"}"#),
         token(r#"{"on":"live/b"}"#),
@@ -223,10 +202,7 @@ fn a_refused_token_is_explained_and_an_accepted_one_names_its_user() {
     }
     // The log has only the first refusals of an address.
     until("the log has a reason", SOON, || {
-        site.cluster.edges[0]
-            .process
-            .stderr()
-            .contains("no JSON Web Token")
+        site.edges[0].process.stderr().contains("no JSON Web Token")
     });
     let _camera = Camera::start(site.public(0), "a");
     let _viewer = selvage_cluster_tests::lab::Viewer::play(
@@ -235,12 +211,12 @@ fn a_refused_token_is_explained_and_an_accepted_one_names_its_user() {
         &format!("a?token={good}"),
     );
     let is_amy = |it: &Value| it["sub"] == "amy@example.com";
-    site.origins[0].until("/clients", |it| {
+    site.origins[0].api().until("/clients", |it| {
         it["clients"].as_array().unwrap().iter().any(is_amy)
     });
     assert!(site.cli("clients").stdout.contains("amy@example.com"));
     until("the log has the user", SOON, || {
-        site.cluster.edges[0]
+        site.edges[0]
             .process
             .stderr()
             .contains("sub=\"amy@example.com\"")
@@ -249,7 +225,7 @@ fn a_refused_token_is_explained_and_an_accepted_one_names_its_user() {
 
 #[test]
 fn an_admin_token_over_plain_http_is_a_problem_unless_it_is_refused() {
-    let ask = |site: &Site| {
+    let ask = |site: &Cluster| {
         let request = Request::new("GET", "/selvage/admin/api/v1/role");
         request
             .headers(&[format!("Authorization: Bearer {TOKEN}")])
@@ -258,95 +234,11 @@ fn an_admin_token_over_plain_http_is_a_problem_unless_it_is_refused() {
             .status
     };
     let (exposed, strict) = (
-        Site::start(1, 1),
-        Site::start_with(1, 1, "require_tls = true"),
+        Cluster::plan(1, 1).start(),
+        Cluster::plan(1, 1).with("require_tls = true").start(),
     );
-    exposed.origins[0].until("/problems", |it| {
+    exposed.origins[0].api().until("/problems", |it| {
         it["problems"].to_string().contains("admin_without_tls")
     });
     assert_eq!([ask(&exposed), ask(&strict)], [200, 403]);
-}
-
-#[test]
-fn check_tries_what_the_configuration_names() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("file"), "").unwrap();
-    let (taken, free) = (
-        std::net::TcpListener::bind(ports::any()).unwrap(),
-        ports::free(1)[0],
-    );
-    let in_use = format!(
-        "listen.rtmps = '{}'\ntls.self_signed = true",
-        taken.local_addr().unwrap()
-    );
-    let twice = format!(
-        "listen.rtmps = '{free}'\ntls.self_signed = true\nfms_admin.listen = '{free}'\nfms_admin.users_file = 'file'"
-    );
-    let url = format!("jobs.hosts = ['rtmp://example.com/live/{PLANTED}']");
-    let [listed, misplaced] = [
-        format!("[[access.allow]]\nkey = ['{PLANTED}']"),
-        format!("[[pull]]\nstreams = 'live/a'\nurl_file = 'rtsp://amy:{PLANTED}@camera/a'"),
-    ];
-    for (text, code, message) in [
-        (listed.as_str(), 64, "***"),
-        (&misplaced, 64, "looks like a URL"),
-        ("jobs.hosts = ['a.com:99999']", 64, "matches no host"),
-        (
-            "vod.folder = 'none'",
-            64,
-            "`vod.folder` is none, which cannot be used",
-        ),
-        (
-            "apps.folder = 'file'",
-            64,
-            "`apps.folder` is file, which cannot be used",
-        ),
-        (
-            "record.files.folder = 'file/films'",
-            64,
-            "file is no folder",
-        ),
-        (
-            "record.folder = '/proc/recordings'",
-            64,
-            "`record.folder` is /proc/recordings",
-        ),
-        (
-            "jobs.ffmpeg = 'none/ffmpeg'",
-            64,
-            "none/ffmpeg cannot be used",
-        ),
-        (&url, 64, "entry 1 of `jobs.hosts` matches no host"),
-        (&twice, 64, "both have port"),
-        (
-            "[push]\nstreams = 'live/a'",
-            64,
-            "write [[push]], with two brackets",
-        ),
-        ("jobs.hosts = 1", 64, r#"such as hosts = ["a", "b"]"#),
-        (
-            "events.url = 'http://127.0.0.1/'\nevents.secret_file = 'file'",
-            64,
-            "events.secret_file: it is empty",
-        ),
-        ("record.max_age = '3m'", 0, "three months are 90d"),
-        (&in_use, 0, "which is in use"),
-        ("record.files.folder = 'new/films'", 0, ""),
-    ] {
-        fs::write(folder.path().join("selvage.toml"), text).unwrap();
-        let (mut command, any) = (selvage(), ports::any());
-        command.args([
-            "serve", "--check", "--rtmp", &any, "--http", &any, "--admin", &any,
-        ]);
-        let done = Process::spawn("--check", command.current_dir(&folder)).wait(SOON);
-        assert!(
-            done.status.code() == Some(code) && done.stderr.contains(message),
-            "{text}: {done:?}"
-        );
-    }
-    assert_eq!(
-        fs::read_dir(&folder).unwrap().count(),
-        2,
-        "--check has created something"
-    );
 }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
+use selvage_cluster_tests::lab::api::{READ_TOKEN, len};
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::numbered::record;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, ports, until, until_ok};
 use selvage_cluster_tests::target::target_dir;
 use serde_json::Value;
 
 use super::scene::{Scene, Timeouts};
-use crate::product::site::{Plan, READ_TOKEN, Site, len};
 
 const SECRET: &str = "whsec_YSBzZWNyZXQgb2YgdGhlIGJhY2sgb2ZmaWNl";
 
@@ -68,8 +68,8 @@ fn summary(event: &Value) -> String {
 
 #[test]
 fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost() {
-    let mut site = Site::start(3, 2);
-    let valve = Valve::before(site.edges[1].addr);
+    let mut site = Cluster::plan(3, 2).start();
+    let valve = Valve::before(site.edges[1].api().addr);
     let follower = node(
         FOLLOWER,
         &[&format!("http://{}/api/v1/events", valve.addr), READ_TOKEN],
@@ -77,7 +77,7 @@ fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost
     until("the client follows", SOON, || {
         follower.stderr().contains("overview")
     });
-    let publish = |site: &Site, numbers: std::ops::Range<u32>| {
+    let publish = |site: &Cluster, numbers: std::ops::Range<u32>| {
         numbers.for_each(|it| {
             record(
                 site.public(it as usize % 2),
@@ -93,7 +93,7 @@ fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost
         follower.stderr().contains("disconnected")
     });
     publish(&site, 4..8);
-    site.cluster.origins[0].process.kill();
+    site.origins[0].process.kill();
     publish(&site, 8..12);
     valve.set(Flow::Open);
 
@@ -124,9 +124,11 @@ fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost
         .iter()
         .any(|it| !polled.contains(&it["id"].to_string()))
     {
-        let page = site.origins[1].until(&format!("/event-log?limit=5&after={after}"), |it| {
-            len(&it["events"]) > 0
-        });
+        let page = site.origins[1]
+            .api()
+            .until(&format!("/event-log?limit=5&after={after}"), |it| {
+                len(&it["events"]) > 0
+            });
         assert_eq!(page["missed"], false);
         assert!(
             page["events"]
@@ -137,7 +139,10 @@ fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost
         );
         page["next"].as_str().unwrap().clone_into(&mut after);
     }
-    assert_eq!(site.origins[1].ask("GET /events?after=nonsense").0, 400);
+    assert_eq!(
+        site.origins[1].api().ask("GET /events?after=nonsense").0,
+        400
+    );
 }
 
 #[test]
@@ -156,10 +161,7 @@ fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_
         "events.url = 'http://{}/events'\nevents.secret_file = {file:?}\n",
         valve.addr
     );
-    let plan = Plan {
-        origin_keys,
-        ..Plan::of(3, 1)
-    };
+    let plan = Cluster::plan(3, 1).origin_keys(&origin_keys);
     let mut scene = Scene::start(Timeouts::Quick, plan.with("[jobs]\nhosts = ['*']\n"));
     let edge = scene.site.public(0);
     let has = |wanted: &[&str]| {
@@ -185,7 +187,7 @@ fn the_webhook_gets_signed_events_of_all_kinds_after_its_outage_and_the_loss_of_
         "recording.ended live/rec",
     ]);
 
-    scene.site.cluster.origins[0].process.kill();
+    scene.site.origins[0].process.kill();
     let (_camera, destination) = (Camera::start(edge, "a"), Valve::before(edge));
     let rule = format!(
         r#"{{"kind":"push","name":"copy","streams":"live/a","url":"rtmp://{}/copy/a"}}"#,
@@ -209,13 +211,13 @@ fn an_event_that_the_webhook_rejects_holds_up_no_others() {
     let office = node(BACK_OFFICE, &[&host, &port, SECRET, "origin.started"]);
     let file = folder.path().join("secret");
     std::fs::write(&file, SECRET).unwrap();
-    let plan = Plan {
-        origin_keys: format!("events.url = 'http://{addr}/'\nevents.secret_file = {file:?}\n"),
-        ..Plan::of(1, 1)
-    };
-    let site = plan.start();
+    let site = Cluster::plan(1, 1)
+        .origin_keys(&format!(
+            "events.url = 'http://{addr}/'\nevents.secret_file = {file:?}"
+        ))
+        .start();
     let has = |wanted: &dyn Fn(&Value) -> bool| printed(&office).iter().any(wanted);
-    site.edges[0].until("/problems", |it| {
+    site.edges[0].api().until("/problems", |it| {
         it.to_string().contains("(origin.started)")
     });
     record(site.public(0), "a", "record", 1);
@@ -231,34 +233,36 @@ fn the_webhook_gets_the_events_of_its_outage_after_a_restart_and_after_a_crash()
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("secret");
     std::fs::write(&file, SECRET).unwrap();
-    let plan = Plan {
-        origin_keys: format!("events.url = 'http://{addr}/'\nevents.secret_file = {file:?}\n"),
-        ..Plan::of(1, 1)
-    };
-    let mut site = plan.start();
-    let spool = site.cluster.origins[0].data().join("webhook-events.json");
-    let record_to_its_end = |site: &Site, name: &str| {
+    let mut site = Cluster::plan(1, 1)
+        .origin_keys(&format!(
+            "events.url = 'http://{addr}/'\nevents.secret_file = {file:?}"
+        ))
+        .start();
+    let spool = site.origins[0].data().join("webhook-events.json");
+    let record_to_its_end = |site: &Cluster, name: &str| {
         record(site.public(0), name, "record", 1);
         let ended = format!("recording.ended live/{name}");
-        site.edges[0].until("/event-log?after=0", |it| {
+        site.edges[0].api().until("/event-log?after=0", |it| {
             let mut events = it["events"].as_array().unwrap().iter();
             events.any(|it| summary(it) == ended)
         });
     };
 
     record_to_its_end(&site, "a");
-    site.cluster.origins[0].process.terminate();
+    site.origins[0].process.terminate();
     until("the origin has stopped", SOON, || {
-        site.cluster.origins[0].process.ended().is_some()
+        site.origins[0].process.ended().is_some()
     });
-    site.cluster.origins[0].start_again();
-    site.edges[0].until("/recordings/live/a", |it| it["recording"] == false);
+    site.origins[0].start_again();
+    site.edges[0]
+        .api()
+        .until("/recordings/live/a", |it| it["recording"] == false);
     record_to_its_end(&site, "b");
     until("the events are stored", SOON, || {
         let stored = std::fs::read_to_string(&spool).unwrap_or_default();
         stored.matches("recording.ended").count() == 2
     });
-    site.cluster.origins[0].restart();
+    site.origins[0].restart();
 
     let (host, port) = (addr.ip().to_string(), addr.port().to_string());
     let office = node(BACK_OFFICE, &[&host, &port, SECRET]);

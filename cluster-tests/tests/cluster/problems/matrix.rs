@@ -12,12 +12,11 @@ mod tracks;
 mod wanted;
 mod webrtc;
 
+use selvage_cluster_tests::lab::Cluster;
 use selvage_cluster_tests::lab::camera::{Camera, State};
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 
 use super::scene::{Scene, Timeouts};
-use crate::jobs::stage::encoder;
-use crate::product::site::Plan;
 
 macro_rules! rows {
     ($($test:ident: $row:path,)*) => {
@@ -105,7 +104,7 @@ const CAMERA_FAILURES: [(&str, State, &str, &str); 5] = [
 ];
 
 fn encoders(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 2));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 2));
     let edge = scene.site.public(0);
     let failures = CAMERA_FAILURES;
     let cameras = failures.map(|(name, ..)| Camera::start(edge, name));
@@ -147,7 +146,7 @@ fn encoders(timeouts: Timeouts) {
 
 fn sources(timeouts: Timeouts) {
     let rules = "[[fallback]]\nstreams = 'live/b'\nstream = 'live/a'\n";
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(rules));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).with(rules));
     let edge = scene.site.public(0);
     let cameras = ["a", "b"].map(|name| Camera::start(edge, name));
     let _backup = Camera::start(edge, "a?priority=2");

@@ -1,27 +1,26 @@
 //! What the status says while nodes stop and return.
 
-use selvage_cluster_tests::lab::{SOON, until, until_ok, until_some};
+use selvage_cluster_tests::lab::cluster::Node;
+use selvage_cluster_tests::lab::{Cluster, SOON, until, until_ok, until_some};
 use serde_json::json;
 
-use crate::product::site::{Plan, Site};
-
 /// Three origins and an edge without problems, and the number of an origin that does not lead.
-fn healthy() -> (Site, usize) {
-    let site = Plan::of(3, 1).with("require_tls = true\n").start();
-    for origin in &site.origins {
+fn healthy() -> (Cluster, usize) {
+    let site = Cluster::plan(3, 1).with("require_tls = true\n").start();
+    for origin in site.origins.iter().map(Node::api) {
         origin.until("/problems", |it| it["status"] == "ok");
     }
     let follower = (site.leader() + 1) % 3;
     (site, follower)
 }
 
-fn stop(site: &mut Site, origin: usize) {
-    let process = &mut site.cluster.origins[origin].process;
+fn stop(site: &mut Cluster, origin: usize) {
+    let process = &mut site.origins[origin].process;
     process.terminate();
     until_some("the origin has ended", SOON, || process.ended());
 }
 
-fn verdict(site: &Site) -> String {
+fn verdict(site: &Cluster) -> String {
     let said = site.cli("doctor").well("doctor").stdout;
     said.lines().next().unwrap().to_owned()
 }
@@ -32,7 +31,7 @@ fn doctor_names_a_stopped_origin_from_its_end_until_its_return() {
     stop(&mut site, away);
     let stopped = format!("OK: no warnings; stopped: origin-{away}");
     assert_eq!(verdict(&site), stopped);
-    site.cluster.origins[away].start_again();
+    site.origins[away].start_again();
     until("the origin is back", SOON, || {
         verdict(&site) == "OK: all is well"
     });
@@ -42,13 +41,12 @@ fn doctor_names_a_stopped_origin_from_its_end_until_its_return() {
 fn an_origin_that_returns_never_makes_the_status_unknown() {
     let (mut site, away) = healthy();
     stop(&mut site, away);
-    let (origin, mut own) = (&mut site.cluster.origins[away], site.origins[away].clone());
-    origin.start_again();
-    own.addr = origin.process.listening(&origin.id, "admin");
+    site.origins[away].start_again();
+    let own = site.origins[away].api();
     std::thread::scope(|scope| {
         let first = scope.spawn(|| own.until("/problems", |_| true));
         until("the origin answers", SOON, || {
-            let seen = site.edges[0].must("GET /problems");
+            let seen = site.edges[0].api().must("GET /problems");
             assert_eq!(seen["status"], "ok", "{seen}");
             first.is_finished()
         });
@@ -60,12 +58,12 @@ fn an_origin_that_returns_never_makes_the_status_unknown() {
 #[test]
 fn the_status_of_an_edge_lists_an_origin_without_a_link() {
     let (mut site, away) = healthy();
-    site.cluster.origins[away].process.kill();
+    site.origins[away].process.kill();
     let link = |it| if it == away { "down" } else { "up" };
     let expected =
         json!([0, 1, 2].map(|it| json!({"name": format!("origin-{it}"), "link": link(it)})));
     until_ok(SOON, || {
-        let status = site.edges[0].must("GET /node");
+        let status = site.edges[0].api().must("GET /node");
         (status["origins"] == expected)
             .then_some(())
             .ok_or(status.to_string())

@@ -10,12 +10,10 @@ mod timed {
     use selvage_cluster_tests::fixture::{Fixture, encoded};
     use selvage_cluster_tests::lab::cluster::Node;
     use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-    use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+    use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
     use selvage_cluster_tests::lab::{
         Cluster, PLAYER, Process, SOON, http, stays, until, until_ok,
     };
-
-    use crate::jobs::stage::encoder;
 
     /// Slides that stay for 13 s and 4 s, beside speech.
     fn slides() -> PathBuf {

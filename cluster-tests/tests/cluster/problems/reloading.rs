@@ -4,13 +4,12 @@ use std::fs;
 use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::process::PLANTED;
-use selvage_cluster_tests::lab::{SOON, http, peer, ports, stays, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, Server, http, peer, ports, stays, until};
 
 use super::scene::{Scene, Timeouts};
-use crate::product::serve::Server;
-use crate::product::site::{Plan, len};
 
 #[test]
 fn a_changed_key_replaces_the_push_and_new_rules_and_hosts_need_no_restart() {
@@ -21,8 +20,8 @@ fn a_changed_key_replaces_the_push_and_new_rules_and_hosts_need_no_restart() {
         "[[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live'\nkey_file = {key:?}\n",
         server.rtmp
     );
-    let scene = Scene::start(Timeouts::Quick, Plan::of(1, 2).with(&push));
-    let _encoder = peer::publish(Fixture::H264, &scene.site.cluster.url(0, "live", "a"));
+    let scene = Scene::start(Timeouts::Quick, Cluster::plan(1, 2).with(&push));
+    let _encoder = peer::publish(Fixture::H264, &scene.site.url(0, "live", "a"));
     let arrives = |name: &str| {
         until("the destination has the publish", SOON, || {
             server.publishes(&format!("live/{name}-{PLANTED}")) > 0
@@ -37,7 +36,6 @@ fn a_changed_key_replaces_the_push_and_new_rules_and_hosts_need_no_restart() {
     until("only one push runs", SOON, || {
         let pages = scene
             .site
-            .cluster
             .edges
             .iter()
             .map(|it| http::get(it.http, "/metrics").unwrap().1);
@@ -78,7 +76,7 @@ fn a_changed_key_replaces_the_push_and_new_rules_and_hosts_need_no_restart() {
 
 #[test]
 fn a_change_that_needs_a_restart_and_a_broken_file_are_problems_until_they_are_undone() {
-    let scene = Scene::start(Timeouts::Quick, Plan::of(1, 1));
+    let scene = Scene::start(Timeouts::Quick, Cluster::plan(1, 1));
     for (name, line, wanted, cause) in [
         (
             "edge.toml",

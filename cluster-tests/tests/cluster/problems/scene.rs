@@ -5,10 +5,8 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::jaeger::Jaeger;
-use selvage_cluster_tests::lab::{PLAYER, SOON, http, tier, until_ok};
+use selvage_cluster_tests::lab::{Api, Cluster, PLAYER, Plan, SOON, http, tier, until_ok};
 use serde_json::Value;
-
-use crate::product::site::{Api, Plan, Site};
 
 /// The setting that makes tests quick.
 pub(super) const QUICK: &str = "problems.stall = '2s'\n";
@@ -23,7 +21,7 @@ pub(super) enum Timeouts {
 }
 
 pub(super) struct Scene {
-    pub site: Site,
+    pub site: Cluster,
     /// The API that is asked. It is that of the last edge, unless a test replaces it.
     pub api: Api,
     /// The lines of the configuration that all nodes of the scene have.
@@ -66,12 +64,12 @@ impl Scene {
         let mut keys = String::new();
         keys.extend((timeouts == Timeouts::Quick).then_some(QUICK));
         keys.extend(jaeger.as_ref().map(|it| it.setting() + &sampling()));
-        plan.origin_keys += &keys;
-        plan.edge_keys += &keys;
+        plan = plan.origin_keys(&keys);
+        plan = plan.edge_keys(&keys);
         plan.tables.insert_str(0, "require_tls = true\n");
         let site = plan.start();
         Self {
-            api: site.edges.last().unwrap().clone(),
+            api: site.edges.last().unwrap().api(),
             site,
             keys,
             jaeger,
@@ -110,7 +108,7 @@ impl Scene {
     }
 
     fn node(&self, problem: &Value) -> &Node {
-        let cluster = &self.site.cluster;
+        let cluster = &self.site;
         let mut nodes = cluster.origins.iter().chain(&cluster.edges);
         nodes.find(|it| problem["node"] == it.id).unwrap()
     }
@@ -135,7 +133,7 @@ impl Scene {
 
     /// Whether a node has logged such a line. Another origin may have become the leader since a problem began.
     fn is_logged(&self, problem: &Value, message: &str) -> bool {
-        let (cluster, subject) = (&self.site.cluster, &problem["subject"]);
+        let (cluster, subject) = (&self.site, &problem["subject"]);
         let parts = [
             message.to_owned(),
             format!("code=\"{}\"", text(&problem["code"])),

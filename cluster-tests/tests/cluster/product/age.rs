@@ -5,9 +5,7 @@ use std::path::Path;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
-use selvage_cluster_tests::lab::{PLAYER, SOON};
-
-use super::serve::Server;
+use selvage_cluster_tests::lab::{PLAYER, SOON, Server};
 
 const CONFIGURATION: &str = "[[access.allow]]\nmay = ['read', 'write']\non = 'chat/*'\n";
 

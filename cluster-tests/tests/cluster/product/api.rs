@@ -3,42 +3,30 @@
 use std::io::{BufRead as _, BufReader};
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::{READ_TOKEN, TOKEN, len};
+use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::peer::{
     Ffmpeg, decode_file, decode_recording, program, publish, publish_fast, publish_once_fast,
 };
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::{Raw, dial};
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, SOON, Viewer, http, until};
+use selvage_cluster_tests::lab::{Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, http, until};
 use selvage_cluster_tests::target::target_dir;
 use serde_json::{Value, json};
 
-use super::site::{Api, Plan, READ_TOKEN, Site, TOKEN, len};
-
-impl Site {
-    /// Runs a command at this admin port, and returns what it prints.
-    #[track_caller]
-    pub(crate) fn command(&self, at: &Api, words: &str) -> String {
-        let mut command = selvage();
-        command
-            .args(words.split(' '))
-            .args(["--admin", &at.addr.to_string(), "--token-file"]);
-        command.arg(self.folder.path().join("token"));
-        Process::spawn(words, &command)
-            .wait(SOON)
-            .well(words)
-            .stdout
-    }
-}
-
 #[test]
 fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
-    let mut site = Site::start(3, 2);
-    let key = site.origins[1].must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
-    site.edges[0].until("/keys", |it| it["keys"][0]["name"] == "amy");
+    let mut site = Cluster::plan(3, 2).start();
+    let key = site.origins[1]
+        .api()
+        .must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
+    site.edges[0]
+        .api()
+        .until("/keys", |it| it["keys"][0]["name"] == "amy");
     let _encoder = publish_fast(
         Fixture::LongGop,
-        &site.cluster.url(0, "live", key["key"].as_str().unwrap()),
+        &site.url(0, "live", key["key"].as_str().unwrap()),
     );
     let _viewers = [0, 1].map(|edge| Viewer::play(site.public(edge), "live", "amy"));
     let is_complete = |it: &Value| {
@@ -47,7 +35,7 @@ fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
             && len(&it["warnings"]) == 1
             && it["video"]["key_frame_interval_ms"] == 5_000
     };
-    for api in site.origins.iter().chain(&site.edges) {
+    for api in site.origins.iter().chain(&site.edges).map(Node::api) {
         let stream = api.until("/streams/live/amy", is_complete);
         let video = &stream["video"];
         assert_eq!(
@@ -77,29 +65,31 @@ fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
 
     let (mut ids, mut after) = (Vec::new(), Some(String::new()));
     while let Some(from) = after {
-        let page = site.edges[1].must(&format!("GET /clients?limit=1&after={from}"));
+        let page = site.edges[1]
+            .api()
+            .must(&format!("GET /clients?limit=1&after={from}"));
         ids.push(page["clients"][0]["id"].as_str().unwrap().to_owned());
         after = page["next"].as_str().map(str::to_owned);
     }
-    let listed = site.command(&site.origins[2], "clients live/amy");
+    let listed = site.command(&site.origins[2].api(), "clients live/amy");
     assert!(
         ids.len() == 4 && ids.iter().all(|id| listed.contains(id)),
         "{ids:?}\n{listed}"
     );
-    let streams = site.command(&site.edges[0], "streams");
+    let streams = site.command(&site.edges[0].api(), "streams");
     assert!(
         streams.contains("H.264") && streams.contains("live/amy: Key frames"),
         "{streams}"
     );
 
     // Edges go on with another origin.
-    site.cluster.origins[0].process.kill();
+    site.origins[0].process.kill();
     let is_down = |it: &Value| it["origins"][0]["up"] == false && len(&it["edges"]) == 2;
-    site.edges[0].until("/nodes", is_down);
-    site.edges[0].until("/streams/live/amy", |it| {
+    site.edges[0].api().until("/nodes", is_down);
+    site.edges[0].api().until("/streams/live/amy", |it| {
         it["origin"] != "origin-0" && it["publisher"]["key"] == "amy"
     });
-    let log = site.cluster.edges[0].process.stderr();
+    let log = site.edges[0].process.stderr();
     assert!(
         log.contains("publish begins") && !log.contains(key["key"].as_str().unwrap()),
         "{log}"
@@ -107,63 +97,11 @@ fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
 }
 
 #[test]
-fn one_client_is_kicked_and_banned_until_the_ban_is_lifted() {
-    let site = Site::start(1, 2);
-    // The ban ends all sessions of the client's address.
-    let elsewhere = selvage_cluster_tests::lab::bridge::from_elsewhere(site.public(0));
-    let (api, live) = (
-        &site.edges[0],
-        Live::publish(elsewhere, "live", "a", Pace::real()),
-    );
-    let [stays, goes] = [elsewhere, site.public(1)].map(|edge| Viewer::play(edge, "live", "a"));
-    // A viewer is listed before its first frame, and its line in the log must count bytes.
-    until("the viewer gets media", SOON, || goes.count() > 0);
-    let all = api.until("/clients", |it| len(&it["clients"]) == 3);
-    let (id, address) = (
-        all["clients"][2]["id"].as_str().unwrap(),
-        all["clients"][2]["address"].as_str().unwrap(),
-    );
-    site.command(api, &format!("kick --client {id} --for 1h"));
-    api.until("/clients", |it| len(&it["clients"]) == 2);
-    until("the viewer is told", SOON, || {
-        goes.ended().is_some() || goes.was_told("NetStream.Play.Failed")
-    });
-    let is_refused = |edge| Raw::connect(site.public(edge), "live").is_err();
-    until("all edges refuse the address", SOON, || {
-        is_refused(0) && is_refused(1)
-    });
-    live.go_on(5);
-    stays.until_got(&live.newest());
-    assert_eq!(
-        api.ask(&format!(r#"POST /kicks {{"client":"{id}"}}"#)).0,
-        404
-    );
-    assert_eq!(api.must("GET /bans")["bans"][0]["name"], address);
-
-    api.must(&format!("DELETE /bans/{address}"));
-    until("all edges admit it", SOON, || {
-        !is_refused(0) && !is_refused(1)
-    });
-    assert_eq!(len(&api.must("GET /bans")["bans"]), 0);
-    until("the log has the end of the play", SOON, || {
-        site.cluster.edges[1].process.stderr().contains("play ends")
-    });
-    let log = site.cluster.edges[1].process.stderr();
-    let ended = log.lines().find(|line| line.contains("play ends")).unwrap();
-    assert!(
-        ended.contains(address) && ended.contains("seconds=") && !ended.contains("bytes=0"),
-        "{ended}"
-    );
-}
-
-#[test]
 fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
-    let plan = Plan {
-        origin_keys: "record.session_gap = '0s'\n".to_owned(),
-        ..Plan::of(3, 1)
-    };
-    let site = plan.start();
-    let (api, url) = (&site.origins[2], site.cluster.url(0, "live", "rec"));
+    let site = Cluster::plan(3, 1)
+        .origin_keys("record.session_gap = '0s'")
+        .start();
+    let (api, url) = (&site.origins[2].api(), site.url(0, "live", "rec"));
     for (fixture, count) in [(Fixture::H264, 1), (Fixture::VideoOnly, 2)] {
         publish_once_fast(fixture, &url).wait(PLAYER).well("ffmpeg");
         api.until_recorded("live/rec", count);
@@ -204,7 +142,7 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
 
     // The commands work at an origin.
     assert!(site.command(api, "record list").contains("live/rec"));
-    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "other"));
+    let _encoder = publish(Fixture::H264, &site.url(0, "live", "other"));
     api.until("/streams", |it| it["streams"][0]["origin"].is_string());
     assert_eq!(
         site.command(api, "record start live/other"),
@@ -217,7 +155,7 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
         &format!("record import {} vod/film", Fixture::H264.path().display()),
     );
     site.command(
-        &site.origins[1],
+        &site.origins[1].api(),
         &format!("record export vod/film {}", file.display()),
     );
     assert_eq!(
@@ -225,14 +163,14 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
         decode_file(Ffmpeg::Modern, &Fixture::H264.path()).video
     );
     site.command(api, "record delete live/rec");
-    assert_eq!(site.edges[0].ask("GET /recordings/live/rec").0, 404);
+    assert_eq!(site.edges[0].api().ask("GET /recordings/live/rec").0, 404);
     assert!(site.command(api, "app list").contains("chat"));
     site.command(api, "app reload chat");
 }
 
 #[test]
 fn events_tell_of_publishes_and_a_reader_changes_nothing() {
-    let site = Site::start(1, 1);
+    let site = Cluster::plan(1, 1).start();
     let bearer = |token| [format!("Authorization: Bearer {token}")];
     let events = Request::new("GET", "/selvage/admin/api/v1/events").headers(&bearer(READ_TOKEN));
     let (head, socket) = events.begin(dial(site.public(0)).unwrap(), "1.0").unwrap();
@@ -252,8 +190,8 @@ fn events_tell_of_publishes_and_a_reader_changes_nothing() {
 
     for (addr, prefix) in [
         (site.public(0), "/selvage/admin"),
-        (site.edges[0].addr, ""),
-        (site.origins[0].addr, ""),
+        (site.edges[0].api().addr, ""),
+        (site.origins[0].api().addr, ""),
     ] {
         for (headers, status, code) in [
             (&bearer(READ_TOKEN)[..], 403, "forbidden"),
@@ -272,14 +210,14 @@ fn events_tell_of_publishes_and_a_reader_changes_nothing() {
     // The public ports have nothing else of the admin port.
     let drain = Request::new("POST", "/selvage/admin/drain").headers(&bearer(TOKEN));
     assert_eq!(drain.send(site.public(0)).unwrap().status, 405);
-    assert_eq!(len(&site.edges[0].must("GET /keys")["keys"]), 0);
+    assert_eq!(len(&site.edges[0].api().must("GET /keys")["keys"]), 0);
 }
 
 #[test]
 fn schemathesis_finds_no_response_that_contradicts_the_document() {
-    let site = Site::start(1, 1);
-    let api = &site.edges[0];
-    let _encoder = publish_fast(Fixture::LongGop, &site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 1).start();
+    let api = &site.edges[0].api();
+    let _encoder = publish_fast(Fixture::LongGop, &site.url(0, "live", "a"));
     api.must(r#"POST /recordings/live/a {"record":true}"#);
     api.must(r#"POST /keys {"name":"amy","as":"live/amy","seconds":3600}"#);
     api.must(r#"POST /channels {"name":"main"}"#);
@@ -346,7 +284,7 @@ mod timed {
         allow_many_files();
         let streams: usize =
             std::env::var("SELVAGE_API_STREAMS").map_or(200, |it| it.parse().unwrap());
-        let (site, viewers) = (Site::start(1, 2), 10 * streams);
+        let (site, viewers) = (Cluster::plan(1, 2).start(), 10 * streams);
         let bench = |words: String| {
             Process::converse(&words, selvage().arg("bench").args(words.split(' ')))
         };
@@ -354,13 +292,17 @@ mod timed {
             "publishers --addr {} --streams {streams} --bits 20000 --fps 1 --no-audio",
             site.public(0)
         ));
-        site.edges[0].until("/overview", |it| it["streams"] == streams);
+        site.edges[0]
+            .api()
+            .until("/overview", |it| it["streams"] == streams);
         let _players = bench(format!(
             "players --addr {} --streams {streams} --players {viewers} --closely 1 --ramp 1000",
             site.public(1)
         ));
-        site.edges[0].until("/overview", |it| it["viewers"] == viewers);
-        let name = site.edges[0].must("GET /streams?limit=1")["streams"][0]["name"]
+        site.edges[0]
+            .api()
+            .until("/overview", |it| it["viewers"] == viewers);
+        let name = site.edges[0].api().must("GET /streams?limit=1")["streams"][0]["name"]
             .as_str()
             .unwrap()
             .to_owned();
@@ -377,7 +319,7 @@ mod timed {
             &its_clients,
         ] {
             let began = Instant::now();
-            let answer = site.edges[0].must(&format!("GET {target}"));
+            let answer = site.edges[0].api().must(&format!("GET {target}"));
             tier::within(target, Duration::from_secs(1), began.elapsed());
             assert_eq!(len(&answer["silent"]), 0);
         }

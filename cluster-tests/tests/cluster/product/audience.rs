@@ -3,15 +3,14 @@
 use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::{READ_TOKEN, len};
 use selvage_cluster_tests::lab::bridge::from_elsewhere;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, publish};
 use selvage_cluster_tests::lab::{
-    Live, PLAYER, Pace, Process, Viewer, http, stays, until, until_ok,
+    Api, Cluster, Live, PLAYER, Pace, Process, Viewer, http, stays, until, until_ok,
 };
 use serde_json::{Value, json};
-
-use super::site::{Api, Plan, READ_TOKEN, Site, len};
 
 const LATEST: &str = "/audience/latest?stream=live/a";
 
@@ -33,7 +32,7 @@ fn eventually(api: &Api, target: &str, is_wanted: impl Fn(&Value) -> bool) -> Va
     })
 }
 
-fn until_listed(site: &Site, playlist: &str, segments: usize) {
+fn until_listed(site: &Cluster, playlist: &str, segments: usize) {
     until("the playlist has its segments", PLAYER, || {
         let list = http::get(site.public(0), playlist);
         list.is_ok_and(|(_, list)| list.matches("#EXTINF").count() >= segments)
@@ -53,19 +52,19 @@ fn hours(broadcast: &Value) -> f64 {
 
 #[test]
 fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_origins() {
-    let other = Site::start(1, 1);
+    let other = Cluster::plan(1, 1).start();
     let jobs = format!(
         "[[renditions]]\nstreams = 'live/a'\ntranscode = [{{ name = 'low', height = 36, bitrate = '50k' }}]\n\
          [[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live/copy'\n",
         other.public(0)
     );
-    let mut site = Plan::of(3, 2).with(&jobs).start();
-    let (api, [first, second]) = (site.edges[1].clone(), [0, 1].map(|it| site.public(it)));
+    let mut site = Cluster::plan(3, 2).with(&jobs).start();
+    let (api, [first, second]) = (site.edges[1].api(), [0, 1].map(|it| site.public(it)));
     assert_eq!(api.must("GET /audience")["broadcasts"], json!([]));
     assert_eq!(api.ask(&format!("GET {LATEST}")).0, 404);
 
-    let encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
-    other.edges[0].until("/streams/live/copy", |_| true);
+    let encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
+    other.edges[0].api().until("/streams/live/copy", |_| true);
     until_listed(&site, "/live/a/@low/live.m3u8", 3);
     let players = [
         (Ffmpeg::Legacy, format!("rtmp://{first}/live/a")),
@@ -97,7 +96,7 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
     );
 
     let leader = site.leader();
-    site.cluster.origins[leader].process.kill();
+    site.origins[leader].process.kill();
     let seconds = |it: &Value| it["seconds"].as_u64().unwrap();
     let continued = eventually(&api, LATEST, |it| seconds(it) >= seconds(&counted) + 10);
     let watched = (hours(&continued) - hours(&counted)) * 3_600.0;
@@ -125,10 +124,10 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
         "{history}"
     );
 
-    for origin in &mut site.cluster.origins {
+    for origin in &mut site.origins {
         origin.process.kill();
     }
-    for origin in &mut site.cluster.origins {
+    for origin in &mut site.origins {
         origin.start_again();
     }
     eventually(&api, LATEST, |it| *it == ended);
@@ -148,8 +147,8 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
 #[test]
 fn hls_players_that_join_at_once_do_not_overshoot() {
     const PLAYERS: u64 = 15;
-    let site = Site::start(1, 2);
-    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 2).start();
+    let _encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
     until_listed(&site, "/live/a/live.m3u8", 5);
     let start = |number: u64| {
         let options = ["", "-live_start_index 0"][usize::from(number >= PLAYERS / 2)];
@@ -161,7 +160,7 @@ fn hls_players_that_join_at_once_do_not_overshoot() {
         )
     };
     let _players: Vec<_> = (0..PLAYERS).map(start).collect();
-    let api = &site.origins[0];
+    let api = &site.origins[0].api();
     let viewers = || {
         let viewers = api.must("GET /streams/live/a")["viewers"].as_u64().unwrap();
         assert!(viewers <= PLAYERS, "{viewers} viewers");
@@ -176,8 +175,8 @@ fn hls_players_that_join_at_once_do_not_overshoot() {
 
 #[test]
 fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     let live = Live::publish(edge, "=1+1", "a,\"b", Pace::real());
     let viewer = Viewer::play(edge, "=1+1", "a,\"b");
     api.until("/audience", |it| it["broadcasts"][0]["peak"] == 1);
@@ -191,8 +190,7 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
 
     let export = |target: &str| {
         let request = Request::new("GET", &format!("/api/v1{target}format=csv"));
-        let request = request.headers(&[format!("Authorization: Bearer {READ_TOKEN}")]);
-        let response = request.send(api.addr).unwrap();
+        let response = Api::new(api.addr, READ_TOKEN).send(request);
         assert_eq!(
             response.header("content-type"),
             Some("text/csv; charset=utf-8")
@@ -210,7 +208,7 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
         "{totals}"
     );
     assert_eq!(
-        site.command(&site.origins[0], "channel audience --csv"),
+        site.command(&site.origins[0].api(), "channel audience --csv"),
         totals
     );
     let stream = model::url::encode(broadcast["stream"].as_str().unwrap());
@@ -220,7 +218,7 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
     assert!(!format!("{listed}{totals}{samples}").contains("127.0.0."));
 
     let committed = r#"selvage_raft_index{state="committed"}"#;
-    let index = || http::metric(site.cluster.origins[0].http, committed).unwrap();
+    let index = || http::metric(site.origins[0].http, committed).unwrap();
     let before = index();
     stays("the Raft log is quiet", Duration::from_secs(4), || {
         index() == before
@@ -230,8 +228,8 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
 /// The claims of docs/security.md about where a viewer's address goes.
 #[test]
 fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
-    let site = Site::start(1, 1);
-    let (api, origin) = (&site.edges[0], &site.cluster.origins[0]);
+    let site = Cluster::plan(1, 1).start();
+    let (api, origin) = (&site.edges[0].api(), &site.origins[0]);
     let _live = Live::publish(from_elsewhere(site.public(0)), "live", "a", Pace::real());
     // The nodes listen at the other address.
     let _viewer = Viewer::play(site.public(0), "live", "a");
@@ -255,7 +253,7 @@ fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
         let answer = api.must(&format!("GET {target}")).to_string();
         assert!(!answer.contains(address), "{target}: {answer}");
     }
-    for node in [origin, &site.cluster.edges[0]] {
+    for node in [origin, &site.edges[0]] {
         assert!(
             !http::get(node.http, "/metrics")
                 .unwrap()
@@ -263,7 +261,7 @@ fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
                 .contains(address)
         );
     }
-    assert!(site.cluster.edges[0].process.stderr().contains(address));
+    assert!(site.edges[0].process.stderr().contains(address));
     assert!(!is_on_disk() && !origin.process.stderr().contains(address));
 
     api.must(&format!(
@@ -274,12 +272,12 @@ fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
 
 #[test]
 fn the_preview_of_a_channel_is_no_viewer() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.edges[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.edges[0].api(), site.public(0));
     let key = |answer: Value| answer["key"].as_str().unwrap().to_owned();
     let stream_key = key(api.must(r#"POST /channels {"name":"a"}"#));
     let preview = key(api.must("POST /channels/a/preview {}"));
-    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", &stream_key));
+    let _encoder = publish(Fixture::H264, &site.url(0, "live", &stream_key));
     let _players = [
         format!("rtmp://{edge}/live/a?key={preview}"),
         format!("http://{edge}/live/a.flv?key={preview}"),

@@ -2,15 +2,14 @@
 
 mod needs_system {
     use selvage_cluster_tests::fixture::Fixture;
+    use selvage_cluster_tests::lab::api::READ_TOKEN;
     use selvage_cluster_tests::lab::browser::{browse, until_said};
     use selvage_cluster_tests::lab::pebble::Pebble;
     use selvage_cluster_tests::lab::peer::Ffmpeg;
-    use selvage_cluster_tests::lab::{PLAYER, Process, ports};
+    use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, Server, ports};
     use serde_json::{Value, json};
 
     use crate::product::domain::DOMAIN;
-    use crate::product::serve::Server;
-    use crate::product::site::{Plan, READ_TOKEN};
 
     /// Runs a script with these settings, FFmpeg and a file to send.
     fn run(script: &str, mut settings: Value) -> Process {
@@ -29,7 +28,7 @@ mod needs_system {
         let [https, destination] = [(); 2].map(|()| ports::free(1)[0]);
         let flags = pebble.flags(DOMAIN);
         let flags = flags.replace(&ports::any(), &https.to_string());
-        let mut server = Server::start_with(folder.path(), &flags);
+        let mut server = Server::in_folder(folder.path()).flags(&flags).start();
         let settings = json!({
             "site": format!("{DOMAIN}:{}", https.port()),
             "destination": destination,
@@ -38,7 +37,7 @@ mod needs_system {
         let mut volunteer = run("broadcast.js", settings);
         until_said(&mut volunteer, "broadcast");
         server.process.kill();
-        let _server = Server::start_with(folder.path(), &flags);
+        let _server = Server::in_folder(folder.path()).flags(&flags).start();
         volunteer.say("");
         volunteer.wait(PLAYER * 2).well("the volunteer");
     }
@@ -46,16 +45,14 @@ mod needs_system {
     #[test]
     fn a_volunteer_rehearses_goes_live_holds_a_poll_loses_the_encoder_and_trims_the_broadcast() {
         let destination = ports::free(1)[0];
-        let plan = Plan {
-            edge_keys: format!("jobs.hosts = ['{}']\n", destination.ip()),
-            ..Plan::of(1, 2)
-        };
-        let site = plan.start();
+        let site = Cluster::plan(1, 2)
+            .edge_keys(&format!("jobs.hosts = ['{}']\n", destination.ip()))
+            .start();
         let settings = json!({
-            "admin": site.edges[0].addr,
+            "admin": site.edges[0].api().addr,
             "otherEdge": site.public(1),
             "destination": destination,
-            "token": site.edges[0].token,
+            "token": site.edges[0].api().token,
         });
         run("studio.js", settings)
             .wait(PLAYER * 3)
@@ -69,7 +66,11 @@ mod needs_system {
         let config = "admin.read_token_file = './read.token'";
         std::fs::write(folder.path().join("selvage.toml"), config).unwrap();
         let [admin, nobody] = [(); 2].map(|()| ports::free(1)[0]);
-        let start = || Server::start_at(folder.path(), &admin.to_string(), "");
+        let start = || {
+            Server::in_folder(folder.path())
+                .flags(&format!("--admin {admin}"))
+                .start()
+        };
         let mut server = start();
         let settings = json!({
             "admin": admin,

@@ -12,11 +12,10 @@ use client::{
 use parking_lot::Mutex;
 use selvage_cluster_tests::lab::feed::tags;
 use selvage_cluster_tests::lab::http::{self, Request};
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::raw::Message;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
 use selvage_cluster_tests::lab::{Cadence, Cluster, PLAYER, Settings, until_ok};
-
-use crate::jobs::stage::with_ffmpeg;
 
 /// From one cycle to the next.
 const PERIOD: Duration = Duration::from_millis(125);
@@ -30,7 +29,7 @@ const THREADS: usize = 8;
 /// Messages of a publish: three segments.
 const MESSAGES: usize = 400;
 
-struct Stage {
+struct Endpoints {
     /// The edge of the publishers, and that of the viewers: RTMP and HTTP, then RTMFP.
     edges: [[SocketAddr; 2]; 2],
     /// Another server, for pushes and pulls.
@@ -61,9 +60,9 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
          [[renditions]]\nstreams = 'live/ladder*'\ntranscode = [{{ height = 32, bitrate = '50k' }}]",
         with_ffmpeg()
     ));
-    let mut cluster = Cluster::start_configured(1, &origin.args(), 2, &edge.args());
+    let cluster = Cluster::start_configured(1, &origin.args(), 2, &edge.args());
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("media/audio-300ms-ahead.flv");
-    let stage = Stage {
+    let endpoints = Endpoints {
         edges: [0, 1].map(|edge| [cluster.edges[edge].addr, cluster.rtmfp(edge)]),
         remote: remote.edges[0].addr,
         messages: tags(&std::fs::read(file).unwrap())
@@ -97,7 +96,7 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
                 }
                 samples.lock().push(bytes);
             }
-            let cycle = async { tokio::time::timeout(PLAYER, stage.cycle(number)).await };
+            let cycle = async { tokio::time::timeout(PLAYER, endpoints.cycle(number)).await };
             let done = runtime.block_on(cycle);
             assert!(matches!(done, Ok(Ok(()))), "cycle {number}: {done:?}");
         }
@@ -123,7 +122,7 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
     );
 }
 
-impl Stage {
+impl Endpoints {
     /// Publishes a stream, plays it in every way, and meets in a room.
     async fn cycle(&self, number: usize) -> Result<(), Box<dyn std::error::Error>> {
         let kind = match number % TURNS {

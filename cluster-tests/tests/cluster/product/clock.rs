@@ -6,10 +6,8 @@ mod needs_system {
 
     use selvage_cluster_tests::lab::camera::Camera;
     use selvage_cluster_tests::lab::process::Launch;
-    use selvage_cluster_tests::lab::{PLAYER, Process, SOON, http, ports, tier, until};
+    use selvage_cluster_tests::lab::{PLAYER, SOON, Server, http, tier, until};
     use serde_json::Value;
-
-    use crate::product::site::Api;
 
     const FAKETIME: &str = "/usr/lib/x86_64-linux-gnu/faketime/libfaketimeMT.so.1";
 
@@ -19,7 +17,7 @@ mod needs_system {
     const BROADCASTS: &str = "/broadcasts?stream=live/a";
 
     /// The server reads the offset of its wall clock from a file, at every use.
-    fn serve(folder: &Path) -> Process {
+    fn start(folder: &Path) -> Server {
         tier::needs_system("libfaketime");
         assert!(Path::new(FAKETIME).is_file(), "apt-get install libfaketime");
         std::fs::write(folder.join("selvage.toml"), CONFIGURATION).unwrap();
@@ -27,17 +25,20 @@ mod needs_system {
         // `SELVAGE_PROGRAM` may be static, and then loads no library.
         let launch = Launch {
             program: Some(selvage_cluster_tests::target::profile_dir().join("selvage")),
+            variables: vec![
+                ("LD_PRELOAD", FAKETIME.into()),
+                (
+                    "FAKETIME_TIMESTAMP_FILE",
+                    folder.join("offset").display().to_string(),
+                ),
+                ("FAKETIME_NO_CACHE", "1".into()),
+                ("FAKETIME_DONT_FAKE_MONOTONIC", "1".into()),
+            ],
             ..Launch::default()
         };
-        let (mut command, any) = (launch.command(), ports::any());
-        command.args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any]);
-        command.current_dir(folder).env("LD_PRELOAD", FAKETIME);
-        command.env("FAKETIME_TIMESTAMP_FILE", folder.join("offset"));
-        command.envs([
-            ("FAKETIME_NO_CACHE", "1"),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-        ]);
-        Process::spawn("serve", &command)
+        let server = Server::in_folder(folder).launch(launch).start();
+        server.api.until("/streams", |_| true);
+        server
     }
 
     fn set_clock(folder: &Path, seconds: i64) {
@@ -45,20 +46,12 @@ mod needs_system {
         std::fs::rename(folder.join("next"), folder.join("offset")).unwrap();
     }
 
-    fn start(folder: &Path) -> (Process, std::net::SocketAddr, Api) {
-        let mut process = serve(folder);
-        let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-        let token = std::fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
-        let token = token.trim().to_owned();
-        let api = Api { addr, token };
-        api.until("/streams", |_| true);
-        (process, rtmp, api)
-    }
-
     #[test]
     fn after_a_step_back_an_encoder_stays_and_its_recording_ends() {
         let folder = tempfile::tempdir().unwrap();
-        let (process, rtmp, api) = start(folder.path());
+        let Server {
+            process, rtmp, api, ..
+        } = start(folder.path());
         let camera = Camera::with_bitrate(rtmp, "a", 160_000);
         api.until("/streams/live/a", |it| it["bitrate"].as_u64() > Some(0));
         set_clock(folder.path(), -600);
@@ -76,7 +69,12 @@ mod needs_system {
     #[test]
     fn a_lost_publisher_outlasts_steps_in_both_directions() {
         let folder = tempfile::tempdir().unwrap();
-        let (_process, rtmp, api) = start(folder.path());
+        let Server {
+            process: _process,
+            rtmp,
+            api,
+            ..
+        } = start(folder.path());
         let has = |it: &Value, text: &str| it.to_string().contains(text);
         let camera = Camera::start(rtmp, "a");
         api.until("/streams/live/a", |it| it["bitrate"].as_u64() > Some(0));
@@ -103,7 +101,12 @@ mod needs_system {
         const STEP: u64 = 7_200;
         let folder = tempfile::tempdir().unwrap();
         let began = Instant::now();
-        let (_process, rtmp, api) = start(folder.path());
+        let Server {
+            process: _process,
+            rtmp,
+            api,
+            ..
+        } = start(folder.path());
         let _camera = Camera::start(rtmp, "a");
         api.until(BROADCASTS, |it| it["total"] == 1);
         let url = format!("rtmp://{rtmp}/live/b");

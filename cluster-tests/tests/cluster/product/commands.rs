@@ -3,15 +3,14 @@
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::{READ_TOKEN, TOKEN, len};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::process::{Finished, Launch};
 use selvage_cluster_tests::lab::release::Release;
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, SOON, ports, until};
+use selvage_cluster_tests::lab::{Api, Live, PLAYER, Pace, Process, SOON, ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
-
-use super::site::{Api, READ_TOKEN, TOKEN, len};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -130,13 +129,11 @@ impl Pair {
 }
 
 fn api(addr: SocketAddr) -> Api {
-    let token = TOKEN.to_owned();
-    Api { addr, token }
+    Api::new(addr, TOKEN)
 }
 
 fn send(at: SocketAddr, token: &str, request: Request) -> Response {
-    let request = request.headers(&[format!("Authorization: Bearer {token}")]);
-    request.send(at).unwrap()
+    Api::new(at, token).send(request)
 }
 
 /// The program of each role is the previous release if its name is in `earlier`.

@@ -2,13 +2,14 @@
 
 mod needs_system {
     use selvage_cluster_tests::fixture::Fixture;
+    use selvage_cluster_tests::lab::api::{READ_TOKEN, TOKEN, len};
     use selvage_cluster_tests::lab::browser::{browse, until_said};
     use selvage_cluster_tests::lab::camera::{Camera, State};
     use selvage_cluster_tests::lab::peer::{Nginx, publish, publish_fast, publish_once_fast};
     use selvage_cluster_tests::lab::raw::Raw;
-    use selvage_cluster_tests::lab::{Live, PLAYER, Pace, Process, SOON, Viewer, ports, until};
-
-    use crate::product::site::{Plan, READ_TOKEN, Site, TOKEN, len};
+    use selvage_cluster_tests::lab::{
+        Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, ports, until,
+    };
 
     const HOSTILE: &str = "<img src=x onerror=alert(1)>'\"";
 
@@ -31,8 +32,8 @@ mod needs_system {
 
     #[test]
     fn an_operator_issues_a_key_kicks_a_viewer_and_deletes_a_recording() {
-        let site = Site::start(3, 2);
-        let (admin, other) = (site.edges[1].addr, site.public(0));
+        let site = Cluster::plan(3, 2).start();
+        let (admin, other) = (site.edges[1].api().addr, site.public(0));
         let _visitor = Raw::connect(site.public(0), "chat").unwrap();
         let slot = format!("{HOSTILE}=1").replace("=x onerror=", " ");
         let set = [
@@ -121,7 +122,7 @@ mod needs_system {
         ));
         until_said(&mut operator, "issued");
         let key = operator.stdout().split(' ').nth(1).unwrap().to_owned();
-        let encoder = publish(Fixture::H264, &site.cluster.url(0, "live", &key));
+        let encoder = publish(Fixture::H264, &site.url(0, "live", &key));
         let _hostile = Live::publish(site.public(0), "live", HOSTILE, Pace::real());
         let [goes, stays] = [0, 1].map(|edge| Viewer::play(site.public(edge), "live", "rec"));
         operator.say("");
@@ -130,7 +131,7 @@ mod needs_system {
         until("the viewer is out", SOON, || is_out(&goes));
         assert!(!is_out(&stays));
         drop(encoder);
-        let api = &site.origins[0];
+        let api = &site.origins[0].api();
         api.until("/recordings/live/rec", |it| it["recording"] == false);
         operator.say("");
         operator.wait(PLAYER * 2).well("the operator");
@@ -141,9 +142,11 @@ mod needs_system {
 
     #[test]
     fn each_view_links_to_its_page_of_the_manual_and_all_links_there_work() {
-        let site = Site::start(1, 1);
-        let admin = site.edges[0].addr;
-        site.edges[0].must(r#"POST /channels {"name":"choir"}"#);
+        let site = Cluster::plan(1, 1).start();
+        let admin = site.edges[0].api().addr;
+        site.edges[0]
+            .api()
+            .must(r#"POST /channels {"name":"choir"}"#);
         let script = format!(
             r##"{SHARED}
             const help = page.getByRole("link", {{ name: "Help", exact: true }});
@@ -186,10 +189,10 @@ mod needs_system {
     #[test]
     fn an_operator_stops_names_hides_plays_and_deletes_a_protected_session() {
         let rule = "[[access.allow]]\nmay = ['play']\nkey = 'k-watch'\n";
-        let site = Site::start_with(1, 1, rule);
-        let (api, edge) = (&site.origins[0], site.public(0));
+        let site = Cluster::plan(1, 1).with(rule).start();
+        let (api, edge) = (&site.origins[0].api(), site.public(0));
         let admin = api.addr;
-        let mut first = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+        let mut first = publish(Fixture::H264, &site.url(0, "live", "rec"));
         let title = format!("Пасха {HOSTILE}");
         let mut operator = browse(&format!(
             r##"{SHARED}
@@ -258,12 +261,11 @@ mod needs_system {
         let rule = format!(
             "require_tls = true\n[[push]]\nname = 'tube'\nstreams = 'live/a'\nurl = 'rtmp://{down}/live/b'\n"
         );
-        let plan = Plan {
-            edge_keys: "problems.stall = '2s'\n".to_owned(),
-            ..Plan::of(1, 1)
-        };
-        let mut site = plan.with(&rule).start();
-        let admin = site.edges[0].addr;
+        let mut site = Cluster::plan(1, 1)
+            .edge_keys("problems.stall = '2s'")
+            .with(&rule)
+            .start();
+        let admin = site.edges[0].api().addr;
         let mut operator = browse(&format!(
             r##"{SHARED}
             const verdict = page.locator("#verdict");
@@ -292,23 +294,29 @@ mod needs_system {
         ));
         until_said(&mut operator, "healthy");
         let camera = Camera::start(site.public(0), "a");
-        site.edges[0].until("/problems", |it| it["critical"] == 1);
+        site.edges[0]
+            .api()
+            .until("/problems", |it| it["critical"] == 1);
         camera.set(State::Silent);
         until_said(&mut operator, "shown");
-        site.edges[0].must(r#"POST /kicks {"stream":"live/a"}"#);
+        site.edges[0]
+            .api()
+            .must(r#"POST /kicks {"stream":"live/a"}"#);
         until_said(&mut operator, "repaired");
-        site.cluster.edges[0].process.kill();
+        site.edges[0].process.kill();
         operator.wait(PLAYER).well("the operator");
     }
 
     #[test]
     fn pages_work_below_the_path_of_a_proxy_and_show_a_poster_off_air() {
-        let site = Site::start(1, 1);
+        let site = Cluster::plan(1, 1).start();
         let (proxy, edge) = (ports::free(1)[0], site.public(0));
-        publish_once_fast(Fixture::H264, &site.cluster.url(0, "live", "rec"))
+        publish_once_fast(Fixture::H264, &site.url(0, "live", "rec"))
             .wait(PLAYER)
             .well("ffmpeg");
-        site.edges[0].until("/recordings/live/rec", |it| it["recording"] == false);
+        site.edges[0]
+            .api()
+            .until("/recordings/live/rec", |it| it["recording"] == false);
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|it| format!("{it}_temp_path {it};"))
             .concat();
@@ -349,7 +357,7 @@ mod needs_system {
             check(faults.length === 0, `${{faults}}`);"##
         ));
         until_said(&mut viewer, "waits");
-        let _encoder = publish_fast(Fixture::H264, &site.cluster.url(0, "live", "a"));
+        let _encoder = publish_fast(Fixture::H264, &site.url(0, "live", "a"));
         viewer.wait(PLAYER * 2).well("the viewer");
     }
 }

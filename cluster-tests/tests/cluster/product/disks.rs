@@ -1,25 +1,21 @@
 //! `selvage serve` on a disk that fails, is full or hangs. Its standard error is a file on the same disk.
 
 use std::cell::Cell;
-use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::live::is_picture;
 use selvage_cluster_tests::lab::numbered::{Encoder, describe, watched};
-use selvage_cluster_tests::lab::peer::Ffmpeg;
-use selvage_cluster_tests::lab::process::selvage;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::segments;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::{
-    Cluster, PLAYER, Process, SOON, Viewer, ports, stays, until, until_some,
+    Cluster, PLAYER, Process, SOON, Server, Viewer, stays, until, until_some,
 };
 use serde_json::Value;
 use tempfile::TempDir;
-
-use super::site::Api;
-use crate::jobs::stage::{encoder, segments, with_ffmpeg};
 
 /// The distance of the video frames of all streams here.
 const FRAME_MS: u32 = 100;
@@ -30,43 +26,23 @@ fn length(seconds: u64) -> Duration {
     Duration::from_secs(set.map_or(seconds, |it| it.parse().unwrap()))
 }
 
-struct Server {
-    process: Process,
-    rtmp: SocketAddr,
-    api: Api,
-    folder: PathBuf,
+struct LoggingServer {
+    server: Server,
     /// Numbers the keys of [`Self::until_refusing`].
     keys: Cell<u32>,
 }
 
-impl Server {
+impl LoggingServer {
     fn start(folder: &Path, config: &Path) -> Self {
-        let any = ports::any();
-        let (mut command, selvage) = (Command::new("sh"), selvage());
-        for (name, _removed) in selvage.get_envs() {
-            command.env_remove(name);
-        }
-        command
-            .args(["-c", r#"exec "$@" 2>>serve.log"#, "sh"])
-            .arg(selvage.get_program())
-            .args(format!("serve --rtmp {any} --http {any} --admin {any} --config").split(' '))
-            .arg(config)
-            .current_dir(folder);
-        let mut process = Process::spawn("serve", &command);
-        let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-        let token = std::fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
-        let token = token.trim().to_owned();
+        let plan = Server::in_folder(folder).flags(&format!("--config {}", config.display()));
         Self {
-            process,
-            rtmp,
-            api: Api { addr, token },
-            folder: folder.to_owned(),
+            server: plan.start_after("exec 2>>serve.log"),
             keys: Cell::new(0),
         }
     }
 
     fn log(&self) -> String {
-        std::fs::read_to_string(self.folder.join("serve.log")).unwrap_or_default()
+        std::fs::read_to_string(self.plan.path("serve.log")).unwrap_or_default()
     }
 
     /// Issues a key that publishes `live/NAME`.
@@ -141,7 +117,15 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl std::ops::Deref for LoggingServer {
+    type Target = Server;
+
+    fn deref(&self) -> &Server {
+        &self.server
+    }
+}
+
+impl Drop for LoggingServer {
     #[allow(clippy::print_stdout, reason = "a failed test shows the log")]
     fn drop(&mut self) {
         if std::thread::panicking() {
@@ -152,7 +136,7 @@ impl Drop for Server {
 
 /// A server with a publish, a push, a pull and a rendition, each with a viewer.
 struct Show {
-    server: Server,
+    server: LoggingServer,
     /// The key of `live/later`, which is not published.
     key: String,
     viewers: Vec<(&'static str, Viewer)>,
@@ -176,7 +160,7 @@ impl Show {
             with_ffmpeg()
         );
         std::fs::write(config.path().join("selvage.toml"), text).unwrap();
-        let server = Server::start(folder, &config.path().join("selvage.toml"));
+        let server = LoggingServer::start(folder, &config.path().join("selvage.toml"));
         let near = server.rtmp;
         let encoders = [
             Encoder::start(near, &server.key("a"), "live", 1),
@@ -234,7 +218,7 @@ impl Show {
 
     /// Lets the fault last. New viewers, HLS and the reads of the admin API must work meanwhile.
     fn outlasts(&mut self, length: Duration) {
-        let process = &mut self.server.process;
+        let process = &mut self.server.server.process;
         stays("the server runs", length, || process.ended().is_none());
         let edge = self.server.rtmp;
         self.viewers
@@ -261,9 +245,9 @@ impl Show {
 
     /// Kills the server, and starts another one without streams.
     fn restart(&mut self) {
-        self.server.process.kill();
-        self.server = Server::start(
-            &self.server.folder,
+        self.server.server.process.kill();
+        self.server = LoggingServer::start(
+            &self.server.plan.folder,
             &self.config.path().join("selvage.toml"),
         );
     }
@@ -288,8 +272,10 @@ fn streams_and_jobs_outlast_failing_writes_and_a_kill_meanwhile_loses_no_key() {
 
     show.server.process.fail_writes(true);
     show.server.until_refusing(&show.key, "File too large");
-    show.server.process.terminate();
-    let status = until_some("the server ends", SOON, || show.server.process.ended());
+    show.server.server.process.terminate();
+    let status = until_some("the server ends", SOON, || {
+        show.server.server.process.ended()
+    });
     assert!(status.success(), "{status}");
 }
 
@@ -303,19 +289,19 @@ mod needs_system {
     use super::*;
 
     /// Takes the reserve away from the Raft log, as a long time on a full disk would, and fills the disk again.
-    fn use_up_reserve(server: &mut Server) -> PathBuf {
-        let files = std::fs::read_dir(server.folder.join("selvage-data/origin-0")).unwrap();
+    fn use_up_reserve(server: &mut LoggingServer) -> PathBuf {
+        let files = std::fs::read_dir(server.plan.folder.join("selvage-data/origin-0")).unwrap();
         let files = files.map(|it| it.unwrap().path());
         let segments = files.filter(|it| it.extension() == Some("log".as_ref()));
         let segment = segments.max().unwrap();
         let segment = File::options().write(true).open(segment).unwrap();
-        let path = server.folder.join("more-ballast");
+        let path = server.plan.folder.join("more-ballast");
         let mut ballast = File::options()
             .create(true)
             .append(true)
             .open(&path)
             .unwrap();
-        server.process.freeze();
+        server.server.process.freeze();
         until("the server is stopped", SOON, || {
             let threads = std::fs::read_dir(format!("/proc/{}/task", server.process.id()));
             let mut threads = threads.unwrap().flatten();
@@ -326,7 +312,7 @@ mod needs_system {
         });
         segment.set_len(segment.metadata().unwrap().len()).unwrap();
         while ballast.write_all(&[0; 4096]).is_ok() {}
-        server.process.thaw();
+        server.server.process.thaw();
         path
     }
 
@@ -354,11 +340,11 @@ mod needs_system {
         let disk = Disk::memory();
         let config = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&config, "problems.stall = '2s'").unwrap();
-        let restart = |mut server: Server| {
-            server.process.kill();
-            Server::start(disk.path(), config.path())
+        let restart = |mut server: LoggingServer| {
+            server.server.process.kill();
+            LoggingServer::start(disk.path(), config.path())
         };
-        let server = Server::start(disk.path(), config.path());
+        let server = LoggingServer::start(disk.path(), config.path());
         let key = server.key("later");
         disk.fill();
         let mut server = restart(server);
@@ -389,7 +375,7 @@ mod needs_system {
             valve.addr
         );
         std::fs::write(&config, rule).unwrap();
-        let server = Server::start(disk.path(), config.path());
+        let server = LoggingServer::start(disk.path(), config.path());
         let (key, later) = (server.key("a"), server.key("later"));
         let source = Encoder::start(server.rtmp, &key, "live", 1);
         let viewer = Viewer::play(outside.edges[0].addr, "live", "a");

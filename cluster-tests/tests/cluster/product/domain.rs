@@ -8,9 +8,7 @@ use std::path::Path;
 use selvage_cluster_tests::lab::pebble::Pebble;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Finished, Process, SOON, ports};
-
-use super::serve::Server;
+use selvage_cluster_tests::lab::{Finished, Process, SOON, Server, ports};
 
 pub(crate) const DOMAIN: &str = "tv.example.com";
 
@@ -127,12 +125,12 @@ mod needs_system {
     use std::path::PathBuf;
 
     use selvage_cluster_tests::fixture::Fixture;
+    use selvage_cluster_tests::lab::api::len;
     use selvage_cluster_tests::lab::http::Request;
     use selvage_cluster_tests::lab::peer::Ffmpeg;
     use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
 
     use super::*;
-    use crate::product::site::len;
 
     /// The folder with the account and the certificate.
     fn store(folder: &Path) -> PathBuf {
@@ -144,7 +142,9 @@ mod needs_system {
     fn one_command_serves_a_public_site_whose_certificate_and_account_survive_a_crash() {
         let (pebble, folder) = (Pebble::start(NINETY_DAYS), tempfile::tempdir().unwrap());
         let start = || {
-            let mut server = Server::start_with(folder.path(), &pebble.flags(DOMAIN));
+            let mut server = Server::in_folder(folder.path())
+                .flags(&pebble.flags(DOMAIN))
+                .start();
             let https = server.process.listening("edge-0", "rtmps");
             assert!(server.process.stderr().contains("Selvage is ready."));
             curl(&pebble, https, &["/selvage/admin/"]).well("the console");
@@ -217,7 +217,9 @@ mod needs_system {
     #[test]
     fn a_renewal_drops_no_connection() {
         let (pebble, folder) = (Pebble::start(9), tempfile::tempdir().unwrap());
-        let mut server = Server::start_with(folder.path(), &pebble.flags(DOMAIN));
+        let mut server = Server::in_folder(folder.path())
+            .flags(&pebble.flags(DOMAIN))
+            .start();
         let https = server.process.listening("edge-0", "rtmps");
         let key = server.printed("Stream key").unwrap();
         let ffmpeg = |words: String| {

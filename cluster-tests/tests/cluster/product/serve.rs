@@ -5,14 +5,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::publish_once_fast;
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{
-    Finished, Live, PLAYER, Pace, Process, SOON, Viewer, http, ports, stays, until,
+    Api, Finished, Live, PLAYER, Pace, Process, SOON, Server, Viewer, http, ports, stays, until,
 };
-
-use super::site::{Api, len};
 
 fn start(folder: &Path, words: &str) -> Process {
     Process::spawn(words, selvage().args(words.split(' ')).current_dir(folder))
@@ -20,46 +19,6 @@ fn start(folder: &Path, words: &str) -> Process {
 
 fn run(folder: &Path, words: &str) -> Finished {
     start(folder, words).wait(SOON)
-}
-
-pub(crate) struct Server {
-    pub process: Process,
-    pub rtmp: SocketAddr,
-    pub api: Api,
-}
-
-impl Server {
-    pub(crate) fn start(folder: &Path) -> Self {
-        Self::start_with(folder, "")
-    }
-
-    pub(crate) fn start_with(folder: &Path, flags: &str) -> Self {
-        Self::start_at(folder, &ports::any(), flags)
-    }
-
-    pub(crate) fn start_at(folder: &Path, admin: &str, flags: &str) -> Self {
-        let any = ports::any();
-        let words = format!("serve --rtmp {any} --http {any} --admin {admin} {flags}");
-        let mut process = start(folder, words.trim_end());
-        let [rtmp, addr] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-        // The greeting precedes the addresses, but another thread reads its pipe. The token is its last field.
-        until("the greeting has arrived", SOON, || {
-            process.stderr().contains("\n  Token ")
-        });
-        let token = std::fs::read_to_string(folder.join("selvage-data/admin.token")).unwrap();
-        let token = token.trim().to_owned();
-        Self {
-            process,
-            rtmp,
-            api: Api { addr, token },
-        }
-    }
-
-    pub(crate) fn printed(&self, label: &str) -> Option<String> {
-        let said = self.process.stderr();
-        said.lines()
-            .find_map(|line| Some(line.trim().strip_prefix(label)?.trim().to_owned()))
-    }
 }
 
 #[test]
@@ -117,8 +76,7 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
         second.stderr
     );
 
-    server.process.kill();
-    let mut server = Server::start(folder);
+    server.restart();
     let said = server.process.stderr();
     assert!(
         !said.contains("Stream key") && !said.contains(&server.api.token),
@@ -194,42 +152,6 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
 }
 
 #[test]
-fn what_init_writes_is_valid_also_without_its_comment_signs() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path();
-    run(folder, "init").well("init");
-    let checked = run(folder, "serve --check").well("--check");
-    assert!(
-        checked
-            .stdout
-            .contains("record.streams = [\"live/*\"]  # default"),
-        "{}",
-        checked.stdout
-    );
-    assert!(!folder.join("selvage-data").exists());
-    assert!(run(folder, "init").stderr.contains("exists"));
-    let text = std::fs::read_to_string(folder.join("selvage.toml")).unwrap();
-    // A domain and the table `tls` exclude each other.
-    let lines = text.lines().filter(|line| !line.starts_with("#domain"));
-    let lines = lines.map(|line| {
-        line.strip_prefix('#')
-            .filter(|it| it.contains(" = ") && !it.starts_with(' '))
-            .unwrap_or(line)
-    });
-    let text = lines
-        .collect::<Vec<_>>()
-        .join("\n")
-        .replace("/etc/selvage", "none");
-    std::fs::write(folder.join("selvage.toml"), text).unwrap();
-    let refused = run(folder, "serve --check");
-    assert!(
-        refused.status.code() == Some(64) && refused.stderr.contains("none/"),
-        "{}",
-        refused.stderr
-    );
-}
-
-#[test]
 fn the_certificates_of_init_link_a_cluster() {
     let folder = tempfile::tempdir().unwrap();
     let (folder, any) = (folder.path(), ports::any());
@@ -266,75 +188,9 @@ fn the_certificates_of_init_link_a_cluster() {
 }
 
 #[test]
-fn a_check_names_the_line_the_role_and_what_has_no_effect() {
-    let folder = tempfile::tempdir().unwrap();
-    let rule = |on: &str| format!("[[access.allow]]\nmay = ['play']\n{on}\n");
-    let third = rule("on = 'a'") + &rule("from = ['10.0.0.0/8']") + &rule("from = ['nowhere']");
-    let misspelt = rule("on = 'a'") + &rule("no = 'b'");
-    for (command, text, code, said) in [
-        ("serve", third.as_str(), 64, "file:9: `access.allow.2.from`"),
-        ("serve", misspelt.as_str(), 64, "file:6: unknown key"),
-        (
-            "serve",
-            "[recrod]\nstreams = []",
-            64,
-            "did you mean `record`",
-        ),
-        (
-            "serve",
-            "[cluster]\npeers = []",
-            64,
-            "is a key of `selvage origin`",
-        ),
-        ("serve", "origins = ['a:1']", 64, "is for clusters"),
-        (
-            "edge --origins a:1",
-            "[record]\nstreams = []",
-            64,
-            "`record` is a key of an origin",
-        ),
-        (
-            "edge --origins a:1",
-            "listen = '0.0.0.0:9350'",
-            64,
-            "`listen` is a key of an origin",
-        ),
-        (
-            "origin",
-            "[listen]\nrtmp = '0.0.0.0:1935'",
-            64,
-            "`listen` is a key of an edge",
-        ),
-        (
-            "origin",
-            "[limits]\nconnections = 5",
-            64,
-            "`limits.connections` is a key of an edge",
-        ),
-        ("origin", "link.secret_file = './none'", 64, "none"),
-        (
-            "edge --origins a:1",
-            "tls = { cert = 'a', key = 'b' }",
-            0,
-            "tls.cert has no effect without listen.rtmps",
-        ),
-    ] {
-        std::fs::write(folder.path().join("file"), text).unwrap();
-        let done = run(folder.path(), &format!("{command} --config file --check"));
-        assert!(
-            done.status.code() == Some(code) && done.stderr.contains(said),
-            "{command}, {text}: {}",
-            done.stderr
-        );
-    }
-}
-
-#[test]
 fn single_streams_have_the_metrics_of_both_roles() {
-    let folder = tempfile::tempdir().unwrap();
     let config = "access.open = true\nmetrics.streams = 1";
-    std::fs::write(folder.path().join("selvage.toml"), config).unwrap();
-    let mut server = Server::start(folder.path());
+    let mut server = Server::with_config(config);
     let probes = server.process.listening("edge-0", "http");
     let _live = Live::publish(server.rtmp, "live", "a", Pace::real());
     let _viewer = Viewer::play(server.rtmp, "live", "a");

@@ -10,36 +10,24 @@ use selvage_cluster_tests::lab::disk::Disk;
 use selvage_cluster_tests::lab::feed::{Feed, video_frames};
 use selvage_cluster_tests::lab::netstream::{LivePoint, NetStream as Player, is_picture};
 use selvage_cluster_tests::lab::peer::{self, Decoded, Ffmpeg, program, publish_once_fast};
+use selvage_cluster_tests::lab::playback::{duration, until_complete};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{is_timeout, kind};
 use selvage_cluster_tests::lab::{
     Cluster, PLAYER, Process, SOON, Viewer, http, ports, until, until_some,
 };
-use tempfile::TempDir;
 
 use super::outage::Show;
 
-/// A cluster, and the configuration of its origins.
-struct Recording {
-    cluster: Cluster,
-    _config: TempDir,
-}
-
 /// Everything under `live` is recorded.
-fn start(origins: usize, edges: usize) -> Recording {
+fn start(origins: usize, edges: usize) -> Cluster {
     configured(origins, edges, "streams = ['live/*']")
 }
 
-fn configured(origins: usize, edges: usize, record: &str) -> Recording {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("record.toml");
-    std::fs::write(&config, format!("[record]\n{record}\n")).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    Recording {
-        cluster: Cluster::start_configured(origins, &args, edges, &[]),
-        _config: folder,
-    }
+fn configured(origins: usize, edges: usize, record: &str) -> Cluster {
+    let config = format!("[record]\n{record}");
+    Cluster::start_in(tempfile::tempdir().unwrap(), origins, &config, edges, "")
 }
 
 /// Publishes a file to its end.
@@ -52,20 +40,9 @@ fn played(url: &str) -> Decoded {
     peer::decode_recording(Ffmpeg::Legacy, url)
 }
 
-/// The duration that players show; 0 if they show none.
-fn duration(url: &str) -> Duration {
-    let mut probe = program("ffprobe", "ffmpeg");
-    probe.args(["-v", "error", "-show_entries", "format=duration"]);
-    probe.args(["-of", "csv=p=0", url]);
-    let said = Process::spawn("ffprobe", &probe)
-        .wait(PLAYER)
-        .well("ffprobe");
-    Duration::from_secs_f64(said.stdout.trim().parse().unwrap_or_default())
-}
-
 #[test]
 fn players_play_a_recording_at_another_edge_from_any_point() {
-    let Recording { cluster, _config } = start(3, 2);
+    let cluster = start(3, 2);
     publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let url = cluster.url(1, "live", "a");
     let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
@@ -83,10 +60,7 @@ fn players_play_a_recording_at_another_edge_from_any_point() {
 
 #[test]
 fn no_picture_is_missing_though_every_origin_is_killed_once() {
-    let Recording {
-        mut cluster,
-        _config,
-    } = start(3, 2);
+    let mut cluster = start(3, 2);
     let to = cluster.url(1, "live", "a");
     let mut show = Show::start(&cluster, &Fixture::H264.lasting(30));
     for (origin, second) in cluster.origins.iter_mut().zip([3, 11, 20]) {
@@ -107,19 +81,9 @@ fn no_picture_is_missing_though_every_origin_is_killed_once() {
     assert_eq!(played(&to).video, expected);
 }
 
-/// Waits until a recording has its ten seconds.
-fn until_complete(url: &str) {
-    until("the recording is complete", PLAYER, || {
-        duration(url) > Duration::from_millis(9_900)
-    });
-}
-
 #[test]
 fn a_recording_outlives_the_disk_of_any_origin() {
-    let Recording {
-        mut cluster,
-        _config,
-    } = start(3, 1);
+    let mut cluster = start(3, 1);
     let url = cluster.url(0, "live", "a");
     Feed::publish(cluster.edges[0].addr, "a", &Fixture::H264.path()).finish();
     until_complete(&url);
@@ -142,45 +106,9 @@ fn a_recording_outlives_the_disk_of_any_origin() {
 }
 
 #[test]
-fn recordings_are_files_that_players_load_over_http() {
-    let Recording { cluster, _config } = start(1, 1);
-    let edge = cluster.edges[0].addr;
-    publish(Fixture::H264, &cluster.url(0, "live", "a"));
-    until_complete(&cluster.url(0, "live", "a"));
-    let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
-    for file in ["a.mp4", "a.flv", "a/index.m3u8"] {
-        let url = format!("http://{edge}/recordings/live/{file}");
-        assert_eq!(played(&url).video, whole.video, "{file}");
-        let length = duration(&url).as_secs_f64();
-        assert!((9.9..10.2).contains(&length), "{file}: {length} s");
-        // A player that seeks loads only a part. FFmpeg 5.1 cannot seek in HLS with fMP4.
-        let mut late = Ffmpeg::Modern.command();
-        late.args(["-v", "error", "-nostdin", "-ss", "7", "-i", &url]);
-        late.args(["-map", "0:v", "-frames:v", "1", "-f", "framecrc", "-"]);
-        let said = Process::spawn("ffmpeg", &late)
-            .wait(PLAYER)
-            .well("ffmpeg")
-            .stdout;
-        let sum = said.lines().last().unwrap().rsplit(", ").next().unwrap();
-        let shown = whole.video.iter().position(|it| it == sum);
-        // In a playlist of the type EVENT, FFmpeg 9 counts from the first decoding time, which is two frames earlier.
-        let is_event = file.ends_with(".m3u8") && shown == Some(173);
-        assert!(shown == Some(175) || is_event, "{file}: {shown:?}");
-    }
-    let head = http::get_bytes(edge, "/recordings/live/a.mp4").unwrap();
-    let place = |name: &[u8]| head.windows(4).position(|four| four == name);
-    assert!(place(b"moov") < place(b"mdat"), "the index comes first");
-    for missing in ["b.mp4", "b/index.m3u8", "a/index.m4s", "../a.mp4"] {
-        let (code, _) = http::get(edge, &format!("/recordings/live/{missing}")).unwrap();
-        assert_eq!(code, 404, "{missing}");
-    }
-}
-
-#[test]
 fn a_film_is_imported_and_played() {
     let cluster = Cluster::start_with(3, 1, &["--admin", &ports::any()]);
-    let Cluster { mut edges, .. } = cluster;
-    let admin = edges[0].process.listening("edge-0", "admin").to_string();
+    let admin = cluster.edges[0].listener("admin").to_string();
     let folder = tempfile::tempdir().unwrap();
     let film = folder.path().join("film.mp4");
     let mut ffmpeg = program("ffmpeg", "ffmpeg");
@@ -199,7 +127,7 @@ fn a_film_is_imported_and_played() {
         assert!(said.stdout.starts_with(expected), "{said:?}");
         assert_eq!(said.status.success(), !expected.is_empty(), "{said:?}");
     }
-    let url = format!("rtmp://{}/vod/film", edges[0].addr);
+    let url = cluster.url(0, "vod", "film");
     let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     assert_eq!(played(&url).video, whole.video);
 
@@ -301,7 +229,7 @@ fn an_operator_has_a_stream_recorded_whichever_origin_carries_it() {
 
 #[test]
 fn clients_seek_pause_and_append_as_with_flash_media_server() {
-    let Recording { cluster, _config } = start(1, 2);
+    let cluster = start(1, 2);
     for name in ["a", "b"] {
         publish(Fixture::H264, &cluster.url(0, "live", name));
         until_complete(&cluster.url(1, "live", name));
@@ -405,7 +333,7 @@ fn clients_seek_pause_and_append_as_with_flash_media_server() {
 
 #[test]
 fn a_player_follows_a_recording_closely_while_it_is_made() {
-    let Recording { cluster, _config } = start(2, 1);
+    let cluster = start(2, 1);
     let edge = cluster.edges[0].addr;
     let _publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let mut live = LivePoint::watch(edge, "a");
@@ -486,7 +414,7 @@ mod needs_system {
 
     #[test]
     fn rtmpdump_downloads_a_part_of_a_recording_and_resumes() {
-        let Recording { cluster, _config } = start(3, 2);
+        let cluster = start(3, 2);
         publish(Fixture::H264, &cluster.url(0, "live", "a"));
         let url = cluster.url(1, "live", "a");
         let whole = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
@@ -523,7 +451,7 @@ mod needs_system {
             "folder = {:?}\nkeep_free = '1MiB'",
             folder.display().to_string()
         );
-        let Recording { cluster, _config } = configured(1, 1, &record);
+        let cluster = configured(1, 1, &record);
         let mut publisher = Player::connect(cluster.edges[0].addr);
         publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);
         publisher.until("Record.Start");

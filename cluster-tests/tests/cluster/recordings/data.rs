@@ -3,13 +3,12 @@
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::feed::{tags, video_frames};
 use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, until, until_ok};
-
-use crate::product::site::{Site, len};
 
 fn publish(edge: SocketAddr, name: &str, times: &[u32]) -> NetStream {
     let mut board = NetStream::connect(edge);
@@ -82,12 +81,12 @@ fn an_hour_of_messages_that_was_sent_at_once_plays_to_its_end() {
 
 #[test]
 fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() {
-    let mut site = Site::start(1, 1);
+    let mut site = Cluster::plan(1, 1).start();
     let edge = site.public(0);
     let times = [0, 40, 3_600_000, 3_630_000, 3_630_500];
     let mut board = publish(edge, "board", &times[..3]);
     let single = publish(edge, "single", &[0]);
-    let origin = &mut site.cluster.origins[0];
+    let origin = &mut site.origins[0];
     until("both are stored without a further message", SOON, || {
         origin.recorded().len() >= 2
     });
@@ -101,9 +100,13 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
     end(board);
     until_file(edge, "live/board", |it| drawn(&tags(it)) == times);
     until_file(edge, "live/single", |it| drawn(&tags(it)) == [0]);
-    site.edges[0].until("/recordings", |it| len(&it["recordings"]) == 2);
-    site.edges[0].until("/recordings/live/board", |it| it["recording"] == false);
-    site.edges[0].until_recorded("live/board", 1);
+    site.edges[0]
+        .api()
+        .until("/recordings", |it| len(&it["recordings"]) == 2);
+    site.edges[0]
+        .api()
+        .until("/recordings/live/board", |it| it["recording"] == false);
+    site.edges[0].api().until_recorded("live/board", 1);
 
     assert_eq!(play_board(edge), times);
 

@@ -7,13 +7,11 @@ use std::time::Duration;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::feed::{tags, video_frames};
+use selvage_cluster_tests::lab::jobs::index;
 use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
 use selvage_cluster_tests::lab::raw::Message;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{SOON, Viewer, http, stays, until, until_ok};
-
-use crate::jobs::stage::index;
-use crate::product::site::{Plan, Site};
+use selvage_cluster_tests::lab::{Cluster, SOON, Viewer, http, stays, until, until_ok};
 
 /// A stream that is published at the first edge, and watched at the second.
 struct Take {
@@ -25,7 +23,7 @@ struct Take {
 }
 
 impl Take {
-    fn start(site: &Site, name: &'static str, mode: &str) -> Self {
+    fn start(site: &Cluster, name: &'static str, mode: &str) -> Self {
         let viewer = Viewer::play(site.public(1), "live", name);
         let mut publisher = NetStream::connect(site.public(0));
         publisher.say("publish", &[Amf::text(name), Amf::text(mode)]);
@@ -70,16 +68,16 @@ impl Take {
         })
     }
 
-    fn origin(&self, site: &Site) -> usize {
+    fn origin(&self, site: &Cluster) -> usize {
         origin_of(site, self.name)
     }
 
-    fn until_left(&self, site: &Site, origin: usize) {
+    fn until_left(&self, site: &Cluster, origin: usize) {
         until("the stream has moved", SOON, || self.origin(site) != origin);
     }
 
     /// The publisher has noticed nothing, and the recording has every frame.
-    fn finish(mut self, site: &Site) {
+    fn finish(mut self, site: &Cluster) {
         self.publisher.say("closeStream", &[]);
         assert_eq!(
             self.publisher.until("Unpublish.Success").0,
@@ -95,15 +93,17 @@ impl Take {
     }
 }
 
-fn origin_of(site: &Site, name: &str) -> usize {
-    let stream = site.edges[0].until(&format!("/streams/live/{name}"), |it| {
-        it["origin"].is_string()
-    });
+fn origin_of(site: &Cluster, name: &str) -> usize {
+    let stream = site.edges[0]
+        .api()
+        .until(&format!("/streams/live/{name}"), |it| {
+            it["origin"].is_string()
+        });
     index(&stream["origin"])
 }
 
-fn folder(site: &Site, origin: usize) -> PathBuf {
-    site.cluster.origins[origin].data().join("recordings")
+fn folder(site: &Cluster, origin: usize) -> PathBuf {
+    site.origins[origin].data().join("recordings")
 }
 
 /// Replaces a folder by a file, so that writes fail. Permissions would not stop a server that runs as root.
@@ -128,7 +128,7 @@ fn owned(prefix: &str) -> impl Iterator<Item = &'static str> {
 }
 
 /// The first origin's folder fails while it carries streams, which are recorded by a rule, on request, and by a later command.
-fn hand_over(site: &Site, fail: impl FnOnce()) {
+fn hand_over(site: &Cluster, fail: impl FnOnce()) {
     let (mut listed, mut others) = (owned("rec"), owned("other"));
     let mut ruled = Take::start(site, listed.next().unwrap(), "live");
     let mut requested = Take::start(site, others.next().unwrap(), "record");
@@ -140,12 +140,14 @@ fn hand_over(site: &Site, fail: impl FnOnce()) {
     ruled.until_left(site, 0);
     requested.until_left(site, 0);
     assert_eq!(commanded.origin(site), 0, "it is not recorded");
-    site.edges[0].until("/problems", |it| it["status"] == "critical");
+    site.edges[0]
+        .api()
+        .until("/problems", |it| it["status"] == "critical");
     let command = format!(
         r#"POST /recordings/live/{} {{"record":true}}"#,
         commanded.name
     );
-    site.edges[0].must(&command);
+    site.edges[0].api().must(&command);
     commanded.until_left(site, 0);
     let new = Take::start(site, listed.next().unwrap(), "live");
     assert_ne!(new.origin(site), 0);
@@ -160,14 +162,14 @@ fn hand_over(site: &Site, fail: impl FnOnce()) {
 
 #[test]
 fn recorded_streams_leave_an_origin_whose_folder_is_unwritable() {
-    let site = Site::start(3, 2);
+    let site = Cluster::plan(3, 2).start();
     hand_over(&site, || block(&folder(&site, 0)));
 }
 
 /// The samples of the disk show nothing, so only a write reveals the failure.
 #[test]
 fn a_refused_segment_is_recorded_elsewhere_and_a_stream_that_all_refuse_stays() {
-    let site = Site::start(3, 2);
+    let site = Cluster::plan(3, 2).start();
     let mut names = owned("rec");
     let (name, nowhere) = (names.next().unwrap(), names.next().unwrap());
     let of_stream = |origin, name| folder(&site, origin).join("live/_definst_").join(name);
@@ -180,7 +182,7 @@ fn a_refused_segment_is_recorded_elsewhere_and_a_stream_that_all_refuse_stays() 
     take.finish(&site);
 
     let grants = || {
-        let logs = site.cluster.origins.iter().map(|it| it.process.stderr());
+        let logs = site.origins.iter().map(|it| it.process.stderr());
         let is_grant =
             |line: &&str| line.contains("granted") && line.contains(&format!("/{nowhere} "));
         logs.map(|log| log.lines().filter(is_grant).count())
@@ -191,12 +193,16 @@ fn a_refused_segment_is_recorded_elsewhere_and_a_stream_that_all_refuse_stays() 
         let mut problems = it["problems"].as_array().into_iter().flatten();
         problems.any(|it| it["code"] == "not_recorded")
     };
-    site.edges[0].until(&format!("/streams/live/{nowhere}"), is_reported);
+    site.edges[0]
+        .api()
+        .until(&format!("/streams/live/{nowhere}"), is_reported);
     stays("the stream stays", Duration::from_secs(2), || {
         grants() == [1, 1, 1]
     });
     assert!(is_reported(
-        &site.edges[0].must(&format!("GET /streams/live/{nowhere}"))
+        &site.edges[0]
+            .api()
+            .must(&format!("GET /streams/live/{nowhere}"))
     ));
 }
 
@@ -206,13 +212,9 @@ mod needs_system {
 
     use super::*;
 
-    fn site_on(disk: &Disk) -> Site {
+    fn site_on(disk: &Disk) -> Cluster {
         let origin_keys = "record.keep_free = '16MiB'\n".to_owned();
-        let site = Plan {
-            origin_keys,
-            ..Plan::of(3, 2)
-        }
-        .start();
+        let site = Cluster::plan(3, 2).origin_keys(&origin_keys).start();
         std::os::unix::fs::symlink(disk.path(), folder(&site, 0)).unwrap();
         site
     }

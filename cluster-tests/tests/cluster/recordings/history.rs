@@ -10,17 +10,16 @@ use bytes::BytesMut;
 use flv::file::{Reader, Tag};
 use model::{Epoch, RecordMode};
 use recording::{Importer, Segment};
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, RATE, flv, frames_in, record};
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{PLAYER, Process, until_costly};
+use selvage_cluster_tests::lab::{PLAYER, Process, Server, until_costly};
 use serde_json::{Value, json};
 
 use super::operated::{Operated, files_below};
-use crate::product::serve::Server;
-use crate::product::site::len;
 
 const RECORDING: &str = "/recordings/live/camera";
 
@@ -280,10 +279,8 @@ fn retention_removes_the_old_days_of_a_long_recording() {
 
 #[test]
 fn the_list_of_recordings_follows_retention_before_the_next_sweep() {
-    let folder = tempfile::tempdir().unwrap();
     let config = "access.trust_loopback = true\nrecord.max_age = '3s'\nrecord.keep_trash = '1s'";
-    fs::write(folder.path().join("selvage.toml"), config).unwrap();
-    let server = Server::start(folder.path());
+    let server = Server::with_config(config);
     let list = |count: usize| {
         server
             .api

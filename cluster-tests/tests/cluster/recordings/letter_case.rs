@@ -6,9 +6,7 @@ mod needs_system {
     use selvage_cluster_tests::fixture::Fixture;
     use selvage_cluster_tests::lab::camera::Camera;
     use selvage_cluster_tests::lab::disk::Disk;
-    use selvage_cluster_tests::lab::{PLAYER, http, numbered, until};
-
-    use crate::product::serve::Server;
+    use selvage_cluster_tests::lab::{PLAYER, Server, http, numbered, until};
 
     #[test]
     fn another_spelling_neither_plays_nor_deletes_nor_joins_a_recording() {

@@ -17,7 +17,7 @@ use tempfile::TempDir;
 pub(super) const FOLDER: &str = "test/live/_definst_";
 
 /// Origins that record `live/*` into the store, and an edge.
-pub(super) struct Site {
+pub(super) struct BucketCluster {
     origins: Vec<Process>,
     addrs: Vec<SocketAddr>,
     folder: TempDir,
@@ -29,7 +29,7 @@ pub(super) struct Edge {
     pub(super) admin: SocketAddr,
 }
 
-impl Site {
+impl BucketCluster {
     pub(super) fn start(store: &Minio, origins: usize) -> Self {
         let mut site = Self {
             origins: Vec::new(),
@@ -147,7 +147,7 @@ pub(super) fn clip() -> PathBuf {
 #[test]
 fn a_key_that_the_store_refuses_holds_up_no_other_stream() {
     let store = Minio::start();
-    let site = Site::start(&store, 1);
+    let site = BucketCluster::start(&store, 1);
     let edge = site.edge("edge-0");
     Feed::publish(edge.rtmp, ". /a", &clip()).finish();
     until("the store refuses it", PLAYER, || {
@@ -165,7 +165,7 @@ fn a_key_that_the_store_refuses_holds_up_no_other_stream() {
 #[test]
 fn a_store_that_throttles_is_reported_as_unavailable_and_unknown_names_cost_no_requests() {
     let store = Minio::start();
-    let site = Site::start(&store, 1);
+    let site = BucketCluster::start(&store, 1);
     let edge = site.edge("edge-0");
     site.until_scanned(PLAYER);
     let (began, _) = (Instant::now(), store.take_requests());
@@ -195,7 +195,7 @@ fn a_store_that_throttles_is_reported_as_unavailable_and_unknown_names_cost_no_r
 #[test]
 fn a_recording_that_is_deleted_during_its_upload_stays_deleted() {
     let store = Minio::start();
-    let site = Site::start(&store, 1);
+    let site = BucketCluster::start(&store, 1);
     let edge = site.edge("edge-0");
     site.until_scanned(PLAYER);
     store.set(Fault::HoldUploads);
@@ -271,7 +271,7 @@ fn count_requests(hours: u64) -> [usize; 4] {
 
 /// Fills a store as an earlier release would have, with one recording of so many hours and so many short ones. Returns when the
 /// origins have scanned the store.
-fn filled(hours: u64, recordings: usize, origins: usize) -> (Minio, Site) {
+fn filled(hours: u64, recordings: usize, origins: usize) -> (Minio, BucketCluster) {
     let store = Minio::start();
     let bytes = std::fs::metadata(clip()).unwrap().len();
     let frames =
@@ -284,7 +284,7 @@ fn filled(hours: u64, recordings: usize, origins: usize) -> (Minio, Site) {
     let long = (0..hours * 600).map(|number| key("long", number));
     let short = (0..recordings).map(|number| key(&format!("short-{number}"), 0));
     store.fill(&clip(), long.chain(short));
-    let site = Site::start(&store, origins);
+    let site = BucketCluster::start(&store, origins);
     site.until_scanned(PLAYER + Duration::from_secs(hours * 2));
     (store, site)
 }

@@ -56,10 +56,7 @@ impl Operated {
             edge: edge.addr,
             admin: edge.process.listening("edge-0", "admin"),
             folders: origins.iter().map(Node::data).collect(),
-            cluster: Cluster {
-                origins,
-                edges: vec![edge],
-            },
+            cluster: Cluster::of(origins, vec![edge]),
             _settings: settings,
         }
     }

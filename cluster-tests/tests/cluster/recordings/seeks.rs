@@ -27,8 +27,7 @@ impl Cinema {
         );
         let film = encoded("distinct-60s", &film);
         let cluster = Cluster::start_with(3, 2, &["--admin", &ports::any()]);
-        let Cluster { origins, mut edges } = cluster;
-        let admin = edges[0].process.listening("edge-0", "admin").to_string();
+        let admin = cluster.edges[0].listener("admin").to_string();
         let mut import = selvage();
         import.args(["record", "import"]).arg(&film);
         import.args(["live/film", "--admin", &admin]);
@@ -38,7 +37,7 @@ impl Cinema {
         let pictures = peer::decode_file(Ffmpeg::Legacy, &film).video;
         assert_eq!(pictures.len(), 60 * RATE);
         Self {
-            cluster: Cluster { origins, edges },
+            cluster,
             folder,
             pictures,
         }

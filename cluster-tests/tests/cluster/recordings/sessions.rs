@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::{READ_TOKEN, TOKEN, epochs, len};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::{Request, Response};
 use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
@@ -10,10 +11,10 @@ use selvage_cluster_tests::lab::peer::{Ffmpeg, decode_file, publish_once_fast};
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
-use selvage_cluster_tests::lab::{Live, PLAYER, Pace, SOON, Viewer, until, until_some};
+use selvage_cluster_tests::lab::{
+    Api, Cluster, Live, PLAYER, Pace, SOON, Viewer, until, until_some,
+};
 use serde_json::{Value, json};
-
-use crate::product::site::{Api, Plan, READ_TOKEN, Site, TOKEN, epochs, len};
 
 const RECORDING: &str = "/recordings/live/rec";
 
@@ -39,25 +40,27 @@ fn shown(edge: SocketAddr, query: &str) -> Value {
 }
 
 /// Publishes two seconds of media, and returns the publisher with its ID.
-fn begin(site: &Site) -> (Live, u64) {
+fn begin(site: &Cluster) -> (Live, u64) {
     let pace = Pace {
         on_request: true,
         ..Pace::default()
     };
     let live = Live::publish(site.public(0), "live", "rec", pace);
     live.go_on(100);
-    let stream = site.origins[0].until("/streams/live/rec", |it| it["recording"] == true);
+    let stream = site.origins[0]
+        .api()
+        .until("/streams/live/rec", |it| it["recording"] == true);
     (live, stream["epoch"].as_u64().unwrap())
 }
 
 /// Breaks the connection of a publish, and waits until it is listed.
-fn leave(site: &Site, (live, id): (Live, u64)) -> u64 {
+fn leave(site: &Cluster, (live, id): (Live, u64)) -> u64 {
     live.leave();
     until_listed(site, id)
 }
 
-fn until_listed(site: &Site, id: u64) -> u64 {
-    let api = &site.origins[0];
+fn until_listed(site: &Cluster, id: u64) -> u64 {
+    let api = &site.origins[0].api();
     api.until("/streams", |it| len(&it["streams"]) == 0);
     api.until("/broadcasts/latest/segments?stream=live/rec", |list| {
         list["recording"] == false && epochs(list).contains(&id)
@@ -66,16 +69,19 @@ fn until_listed(site: &Site, id: u64) -> u64 {
 }
 
 /// Records a publish that no later one joins.
-fn ended_session(site: &Site) -> u64 {
+fn ended_session(site: &Cluster) -> u64 {
     let (live, id) = begin(site);
-    site.command(&site.edges[0], "broadcast stop-recording live/rec latest");
+    site.command(
+        &site.edges[0].api(),
+        "broadcast stop-recording live/rec latest",
+    );
     live.finish();
     until_listed(site, id)
 }
 
 #[test]
 fn an_ended_session_is_not_current_while_the_next_one_has_no_segment() {
-    let site = Site::start(1, 1);
+    let site = Cluster::plan(1, 1).start();
     let ended = ended_session(&site);
     let (live, id) = begin(&site);
     let listed = || {
@@ -94,8 +100,8 @@ fn an_ended_session_is_not_current_while_the_next_one_has_no_segment() {
 
 #[test]
 fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
-    let mut site = Site::start(1, 1);
-    let (api, edge) = (site.edges[0].clone(), site.public(0));
+    let mut site = Cluster::plan(1, 1).start();
+    let (api, edge) = (site.edges[0].api(), site.public(0));
     let public = ended_session(&site);
     let public_file = get(edge, ".flv").into_success().unwrap();
     let secret = leave(&site, begin(&site));
@@ -159,20 +165,17 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
     assert!(resumed.send(edge).unwrap().into_success().unwrap() == public_file);
     let segments = api.must("GET /segments?stream=live/rec").to_string();
     assert!(segments.contains(&format!("-{secret}-")), "{segments}");
-    let reader = Api {
-        token: READ_TOKEN.to_owned(),
-        ..api.clone()
-    };
+    let reader = Api::new(api.addr, READ_TOKEN);
     assert_eq!(reader.ask("POST /tickets?stream=live/rec").0, 403);
     let export = format!("GET /broadcasts/{secret}/segments?stream=live/rec");
     assert_eq!(reader.ask(&export).0, 403);
-    for node in [&site.cluster.origins[0], &site.cluster.edges[0]] {
+    for node in [&site.origins[0], &site.edges[0]] {
         let log = node.process.stderr();
         assert!(!log.contains(TOKEN) && !log.contains(ticket));
     }
 
-    site.cluster.origins[0].restart();
-    let late = Node::edge(1, &[site.cluster.origins[0].addr], &[]);
+    site.origins[0].restart();
+    let late = Node::edge(1, &[site.origins[0].addr], &[]);
     until("a new edge has the recording", SOON, || {
         get(late.addr, ".flv").status == 200
     });
@@ -187,8 +190,8 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
 
 #[test]
 fn a_script_neither_measures_nor_copies_a_hidden_session() {
-    let site = Site::start(1, 1);
-    let api = &site.origins[0];
+    let site = Cluster::plan(1, 1).start();
+    let api = &site.origins[0].api();
     let (_, secret) = (ended_session(&site), ended_session(&site));
     site.command(
         api,
@@ -215,8 +218,8 @@ fn a_script_neither_measures_nor_copies_a_hidden_session() {
 
 #[test]
 fn one_session_is_deleted_for_good_while_an_origin_is_down() {
-    let mut site = Site::start(3, 1);
-    let (api, edge) = (site.edges[0].clone(), site.public(0));
+    let mut site = Cluster::plan(3, 1).start();
+    let (api, edge) = (site.edges[0].api(), site.public(0));
     let kept = ended_session(&site);
     let first = leave(&site, begin(&site));
     let publish = begin(&site);
@@ -224,7 +227,7 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     assert_eq!(api.ask(&delete).0, 409, "it is being recorded");
     let second = leave(&site, publish);
     let has = |node: &Node, id: u64| node.recorded().iter().any(|it| is_of(it, id));
-    let origins = &mut site.cluster.origins;
+    let origins = &mut site.origins;
     until("each publish has two copies", SOON, || {
         let copies = |id| origins.iter().filter(|it| has(it, id)).count();
         [kept, first, second].map(copies) == [2; 3]
@@ -242,9 +245,9 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     let bytes = api.must(&format!("GET {RECORDING}"))["bytes"].clone();
     // The list comes from the catalog of one origin, which may be behind the log.
     api.until("/recordings", |it| it["recordings"][0]["bytes"] == bytes);
-    site.cluster.origins[down].start_again();
+    site.origins[down].start_again();
     until("no origin has the session", PLAYER, || {
-        let mut origins = site.cluster.origins.iter();
+        let mut origins = site.origins.iter();
         origins.all(|it| !has(it, first) && !has(it, second))
     });
     assert_eq!(shown(edge, ""), json!([[kept]]));
@@ -254,9 +257,9 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
 
 #[test]
 fn an_ended_session_resumes_only_on_a_command() {
-    let mut site = Site::start(1, 1);
+    let mut site = Cluster::plan(1, 1).start();
     let (api, stop) = (
-        &site.edges[0].clone(),
+        &site.edges[0].api(),
         "POST /broadcasts/latest/stop-recording?stream=live/rec",
     );
     assert_eq!(api.ask(stop).0, 409);
@@ -267,7 +270,7 @@ fn an_ended_session_resumes_only_on_a_command() {
     let stopped = api.must(&format!("GET {RECORDING}"));
     assert_eq!(stopped["recording"], false);
     // The publish outlives its origin.
-    site.cluster.origins[0].restart();
+    site.origins[0].restart();
     api.until("/streams/live/rec", |it| it["origin"].is_string());
     let viewer = Viewer::play(site.public(0), "live", "rec");
     until("the origin has the publish again", SOON, || {
@@ -286,12 +289,12 @@ fn an_ended_session_resumes_only_on_a_command() {
 
 #[test]
 fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
-    let site = Site::start(1, 1);
-    let (api, edge) = (&site.origins[0], site.public(0));
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (&site.origins[0].api(), site.public(0));
     ended_session(&site);
     let mut id = 0;
     for count in 1..=2 {
-        let encoder = publish_once_fast(Fixture::H264, &site.cluster.url(0, "live", "rec"));
+        let encoder = publish_once_fast(Fixture::H264, &site.url(0, "live", "rec"));
         encoder.wait(PLAYER).well("ffmpeg");
         api.until_recorded("live/rec", 2);
         id = api.until_publishes("live/rec", count)[count - 1];
@@ -340,10 +343,9 @@ fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
 
 #[test]
 fn an_edge_of_the_previous_release_does_not_show_a_hidden_session() {
-    let site = Plan::of(1, 1).start();
-    let (api, id) = (&site.origins[0], ended_session(&site));
-    let earlier =
-        Node::lasting_edge_as(&Launch::earlier(), 1, &[site.cluster.origins[0].addr], &[]);
+    let site = Cluster::plan(1, 1).start();
+    let (api, id) = (&site.origins[0].api(), ended_session(&site));
+    let earlier = Node::lasting_edge_as(&Launch::earlier(), 1, &[site.origins[0].addr], &[]);
     let status = || get(earlier.addr, &format!(".flv?publish={id}")).status;
     until("the session is served", SOON, || status() == 200);
     api.must(&format!(

@@ -4,13 +4,13 @@ use selvage_cluster_tests::lab::feed::Feed;
 use selvage_cluster_tests::lab::minio::Minio;
 use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
 
-use super::minio::{FOLDER, Site, clip};
+use super::minio::{BucketCluster, FOLDER, clip};
 use super::operated::cause_of;
 
 #[test]
 fn neither_a_viewer_nor_a_deletion_at_one_cluster_removes_the_recording_of_the_other() {
     let store = Minio::start();
-    let sites = [(); 2].map(|()| Site::start(&store, 1));
+    let sites = [(); 2].map(|()| BucketCluster::start(&store, 1));
     let [first, second] = sites.each_ref().map(|site| {
         site.until_scanned(PLAYER);
         site.edge("edge-0")

@@ -14,12 +14,12 @@ use serde_json::Value;
 use super::outage::{Show, owner};
 
 /// An HTTP server that takes every request, except for the first, and keeps the bodies.
-struct Server {
+struct Receiver {
     addr: SocketAddr,
     taken: Arc<Mutex<Vec<Value>>>,
 }
 
-impl Server {
+impl Receiver {
     fn start() -> Self {
         let listener = TcpListener::bind(ports::any()).unwrap();
         let addr = listener.local_addr().unwrap();
@@ -69,7 +69,7 @@ fn serve(mut socket: &TcpStream, is_taken: bool) -> Value {
 
 #[test]
 fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() {
-    let server = Server::start();
+    let server = Receiver::start();
     let folder = tempfile::tempdir().unwrap();
     let config = folder.path().join("origin.toml");
     let address = format!("http://user:s3same@{}/recorded", server.addr);

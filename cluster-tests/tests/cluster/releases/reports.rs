@@ -2,16 +2,16 @@
 
 use std::net::SocketAddr;
 
+use selvage_cluster_tests::lab::api::{TOKEN, len};
 use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::release::Release;
-use selvage_cluster_tests::lab::{SOON, Viewer, http, ports, until, until_ok};
+use selvage_cluster_tests::lab::{Api, SOON, Viewer, http, ports, until, until_ok};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::apps::fms_admin::USERS;
-use crate::product::site::{Api, TOKEN, len};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 

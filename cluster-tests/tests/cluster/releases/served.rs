@@ -11,12 +11,9 @@ use selvage_cluster_tests::lab::numbered::{
     Encoder, End, FrameId, SHORT, frames_in, frames_of, has_frames, record,
 };
 use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{Process, SOON, Settings, http, ports, until, until_ok};
+use selvage_cluster_tests::lab::{SOON, Server, ServerPlan, http, until, until_ok};
 use selvage_cluster_tests::target::target_dir;
 use serde_json::Value;
-use tempfile::TempDir;
-
-use crate::product::site::Api;
 
 /// The key that allows playing `live/private`.
 const VIEWER_KEY: &str = "a-key-of-an-earlier-release";
@@ -30,73 +27,21 @@ const PARTNER: &str = "127.3.0.1:19350";
 /// A backup of the data folder. Releases from 0.4.0 on write it.
 const BACKUP: &str = "backup.tar";
 
-/// One server, whose data folder is `selvage-data` in its working folder.
-struct Server {
-    launch: Launch,
-    process: Process,
-    rtmp: SocketAddr,
-    admin: String,
-    folder: TempDir,
+/// Starts a server that may reach [`PARTNER`].
+fn start(plan: ServerPlan) -> Server {
+    let settings = format!("jobs.hosts = ['{PARTNER}']\n{}", channel::SETTINGS);
+    plan.config(&settings).start()
 }
 
-fn serve(launch: &Launch, folder: &Path) -> Process {
-    let (any, mut command) = (ports::any(), launch.command());
-    command.args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any]);
-    Process::spawn("serve", command.current_dir(folder))
+/// The output of a client's command of the server's own release. The command must succeed.
+#[track_caller]
+fn run(server: &Server, line: &str) -> String {
+    server.plan.run(line).well(line).stdout
 }
 
-impl Server {
-    fn start(launch: Launch, folder: TempDir) -> Self {
-        let settings = format!("jobs.hosts = ['{PARTNER}']\n{}", channel::SETTINGS);
-        std::fs::write(folder.path().join("selvage.toml"), settings).unwrap();
-        let mut process = serve(&launch, folder.path());
-        let [rtmp, admin] = ["rtmp", "admin"].map(|what| process.listening("edge-0", what));
-        Self {
-            launch,
-            process,
-            rtmp,
-            admin: admin.to_string(),
-            folder,
-        }
-    }
-
-    /// Runs a command of the server's own release in its working folder, where the command finds the admin token.
-    #[track_caller]
-    fn run(&self, line: &str) -> String {
-        let mut command = self.launch.command();
-        command
-            .args(line.split(' '))
-            .current_dir(self.folder.path());
-        Process::spawn(line, &command).wait(SOON).well(line).stdout
-    }
-
-    /// A viewer's request.
-    fn get(&self, target: &str) -> http::Response {
-        http::Request::new("GET", target).send(self.rtmp).unwrap()
-    }
-
-    #[track_caller]
-    fn admin(&self, line: &str) -> String {
-        self.run(&format!("{line} --admin {}", self.admin))
-    }
-
-    fn write(&self, name: &str, text: &str) {
-        std::fs::write(self.folder.path().join(name), text).unwrap();
-    }
-
-    fn api(&self) -> Api {
-        let token = std::fs::read_to_string(self.folder.path().join("selvage-data/admin.token"));
-        Api {
-            addr: self.admin.parse().unwrap(),
-            token: token.unwrap().trim().to_owned(),
-        }
-    }
-
-    fn stop(mut self) -> TempDir {
-        self.process.terminate();
-        self.process.wait(SOON).well("serve");
-        self.folder
-    }
+/// A viewer's request.
+fn get(server: &Server, target: &str) -> http::Response {
+    http::Request::new("GET", target).send(server.rtmp).unwrap()
 }
 
 fn recorded() -> Vec<FrameId> {
@@ -105,67 +50,55 @@ fn recorded() -> Vec<FrameId> {
 
 /// Lets a release fill a data folder. `written` gets that folder, and the stream key that only the first start prints.
 fn write_data(launch: Launch, written: &Path) {
-    let server = Server::start(launch, tempfile::tempdir().unwrap());
-    // The key is on standard error, which the test may read later than the addresses on standard output.
-    until("the key has arrived", SOON, || {
-        server.process.stderr().contains("Stream key")
-    });
-    let printed = server.process.stderr();
-    let mut lines = printed.lines().map(str::trim);
-    let key = lines.find_map(|line| line.strip_prefix("Stream key"));
-    let key = key.unwrap().trim();
+    let server = start(Server::plan().launch(launch));
+    let key = &server.printed("Stream key").unwrap();
     record(server.rtmp, key, "live", 1);
     record(server.rtmp, key, "append", 2);
     until_ok(SOON, || has_frames(server.rtmp, "main", &recorded()));
 
-    server.write("viewer.key", VIEWER_KEY);
-    server.admin("key new viewer --may play,write --on live --key-file viewer.key");
+    server.plan.write("viewer.key", VIEWER_KEY);
+    server.tell("key new viewer --may play,write --on live --key-file viewer.key");
     let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
-    server.run(&format!("so set --persistent {url} board slot=42"));
-    server.write("push.key", PUSH_KEY);
-    server.admin(&format!(
+    run(&server, &format!("so set --persistent {url} board slot=42"));
+    server.plan.write("push.key", PUSH_KEY);
+    server.tell(&format!(
         "push add live/main rtmp://{PARTNER}/live --key-file push.key --name out"
     ));
-    server.admin(&format!(
+    server.tell(&format!(
         "pull add cams/door rtmp://{PARTNER}/live/door --name door"
     ));
     std::fs::create_dir_all(written).unwrap();
     channel::write(&server, written);
     broadcasts::write(&server, written);
-    server.admin(&format!("backup {}", written.join(BACKUP).display()));
-    let folder = server.stop();
-    copy(
-        &folder.path().join("selvage-data"),
-        &written.join("selvage-data"),
-    )
-    .unwrap();
+    server.tell(&format!("backup {}", written.join(BACKUP).display()));
+    let plan = server.stop();
+    copy(&plan.path("selvage-data"), &written.join("selvage-data")).unwrap();
     std::fs::write(written.join("stream.key"), key).unwrap();
 }
 
 /// Starts the server under test on a copy of a folder from [`write_data`], and uses everything in it.
 fn opens_whole(written: &Path) {
-    let folder = tempfile::tempdir().unwrap();
-    copy(written, folder.path()).unwrap();
+    let plan = Server::plan();
+    copy(written, &plan.folder).unwrap();
     let has_backup = !written.ends_with("0.3.0");
     let has_broadcasts = has_backup && !written.ends_with("0.4.0");
     let has_index = written.ends_with("0.5.0");
     if has_index {
-        broadcasts::unpack_long(folder.path());
+        broadcasts::unpack_long(&plan.folder);
     }
     let read = |folder: &Path, name: &str| std::fs::read_to_string(folder.join(name)).unwrap();
     // The first start may migrate the folder, and the second one must find the result.
-    let folder = Server::start(Launch::default(), folder).stop();
-    let server = Server::start(Launch::default(), folder);
+    let server = start(plan).stop().start();
     let token = "selvage-data/admin.token";
-    assert_eq!(read(server.folder.path(), token), read(written, token));
+    assert_eq!(read(&server.plan.folder, token), read(written, token));
 
     until_ok(SOON, || has_frames(server.rtmp, "main", &recorded()));
-    server.admin("record export live/main main.mp4");
-    let exported = std::fs::read(server.folder.path().join("main.mp4")).unwrap();
+    server.tell("record export live/main main.mp4");
+    let exported = std::fs::read(server.plan.path("main.mp4")).unwrap();
     assert_eq!(frames_in(&exported), recorded());
     let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
-    assert_eq!(server.run(&format!("so get {url} board slot")), "42\n");
-    server.run(&format!("so set --persistent {url} board slot=43"));
+    assert_eq!(run(&server, &format!("so get {url} board slot")), "42\n");
+    run(&server, &format!("so set --persistent {url} board slot=43"));
 
     if has_backup {
         let restored = restore(&server, written);
@@ -187,7 +120,7 @@ fn opens_whole(written: &Path) {
     let partner: SocketAddr = PARTNER.parse().unwrap();
     let _camera = Encoder::start(partner, "door", "live", 3);
     until("the stored pull runs", SOON, || {
-        server.admin("streams").contains("cams/door")
+        server.tell("streams").contains("cams/door")
     });
     let encoder = Encoder::start(server.rtmp, &read(written, "stream.key"), "append", 4);
     until("the stored push delivers under its key", SOON, || {
@@ -202,14 +135,13 @@ fn opens_whole(written: &Path) {
 
 /// Starts another server from the backup in `written`.
 fn restore(server: &Server, written: &Path) -> Server {
-    let folder = tempfile::tempdir().unwrap();
-    let (backup, data) = (written.join(BACKUP), folder.path().join("selvage-data"));
-    server.run(&format!(
-        "restore {} --data {}",
-        backup.display(),
-        data.display()
-    ));
-    Server::start(Launch::default(), folder)
+    let plan = Server::plan();
+    let (backup, data) = (written.join(BACKUP), plan.path("selvage-data"));
+    run(
+        server,
+        &format!("restore {} --data {}", backup.display(), data.display()),
+    );
+    start(plan)
 }
 
 /// Checks that `now` has every field of `then`, with the same value.
@@ -226,15 +158,9 @@ fn contains(now: &Value, then: &Value, path: &str) -> Result<(), String> {
 }
 
 /// The server at [`PARTNER`]. It records `live/*`, and asks for no keys.
-fn partner() -> (Process, TempDir) {
-    let (folder, any) = (tempfile::tempdir().unwrap(), ports::any());
-    let settings = Settings::new("access.trust_loopback = true\n");
-    let mut command = Launch::default().command();
-    command.args(["serve", "--rtmp", PARTNER, "--http", &any, "--admin", &any]);
-    command.args(settings.args()).current_dir(folder.path());
-    let mut process = Process::spawn("partner", &command);
-    process.listening("edge-0", "rtmp");
-    (process, folder)
+fn partner() -> Server {
+    let plan = Server::plan().config("access.trust_loopback = true");
+    plan.flags(&format!("--rtmp {PARTNER}")).start()
 }
 
 /// One test opens all folders, because they share [`PARTNER`]. The new folder stays in `target`;
@@ -259,11 +185,8 @@ fn a_folder_that_the_previous_release_serves_and_the_stored_ones_open_whole() {
 
 #[test]
 fn commands_change_and_show_a_server_of_the_previous_release() {
-    let mut server = Server::start(Launch::earlier(), tempfile::tempdir().unwrap());
-    until("the first start is over", SOON, || {
-        server.process.stderr().contains("Stream key")
-    });
-    server.launch = Launch::default();
+    let mut server = start(Server::plan().launch(Launch::earlier()));
+    server.plan.launch = Launch::default();
     for change in [
         "channel new choir --title Spring --private --keep 90d",
         "channel set choir --keep default --low-latency",
@@ -279,7 +202,7 @@ fn commands_change_and_show_a_server_of_the_previous_release() {
         "status",
         "doctor --json",
     ] {
-        server.admin(change);
+        server.tell(change);
     }
     let lists = "channel list,channel show choir,channel link list choir,channel destination presets,key list,jobs,nodes,streams,\
                  clients,record list,app list";
@@ -288,8 +211,8 @@ fn commands_change_and_show_a_server_of_the_previous_release() {
         .flat_map(|it| [it.to_owned(), format!("{it} --json")])
     {
         let [earlier, today] = [Launch::earlier(), Launch::default()].map(|launch| {
-            server.launch = launch;
-            server.admin(&line)
+            server.plan.launch = launch;
+            server.tell(&line)
         });
         assert_eq!(today, earlier, "{line}");
     }

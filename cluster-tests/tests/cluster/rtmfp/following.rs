@@ -31,14 +31,14 @@ const KEY_EVERY: u32 = 10;
 const KEY_BYTES: usize = 60_000;
 
 /// What all clients share.
-struct Stage {
+struct Workload {
     edges: Vec<[SocketAddr; 2]>,
     /// The number of the stream's current frame.
     sent: AtomicU32,
     over: AtomicBool,
 }
 
-impl Stage {
+impl Workload {
     /// Both edges, in order.
     fn targets(&self, scheme: Scheme) -> Vec<Target> {
         let urls = self.edges.iter().map(|[rtmp, rtmfp]| {
@@ -71,19 +71,19 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
         let id = edge.id.clone();
         [edge.addr, edge.process.listening(&id, "rtmfp")]
     };
-    let stage = Arc::new(Stage {
+    let workload = Arc::new(Workload {
         edges: edges.iter_mut().map(at).collect(),
         sent: AtomicU32::new(0),
         over: AtomicBool::new(false),
     });
-    let publisher = tokio::spawn(publish(Arc::clone(&stage)));
+    let publisher = tokio::spawn(publish(Arc::clone(&workload)));
     until_async("it publishes", SOON, || {
-        stage.sent.load(Ordering::Relaxed) > KEY_EVERY
+        workload.sent.load(Ordering::Relaxed) > KEY_EVERY
     })
     .await;
     let viewers: Vec<_> = (0..VIEWERS)
         .flat_map(|_| [Scheme::Rtmfp, Scheme::Rtmp])
-        .map(|scheme| Viewer::start(&stage, scheme))
+        .map(|scheme| Viewer::start(&workload, scheme))
         .collect();
     let reach = async |what: &str, number: u32| {
         until_async(what, SOON, || {
@@ -92,13 +92,13 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
         .await;
     };
     reach("all watch", 1).await;
-    let joined = stage.sent.load(Ordering::Relaxed);
+    let joined = workload.sent.load(Ordering::Relaxed);
 
     // From the first edge to the second, and back.
     for edge in &mut edges {
         edge.process.terminate();
         until_async("it has ended", SOON, || edge.process.ended().is_some()).await;
-        let now = stage.sent.load(Ordering::Relaxed);
+        let now = workload.sent.load(Ordering::Relaxed);
         reach("all watch elsewhere", now + KEY_EVERY).await;
         edge.start_again();
         until_async("it is ready again", SOON, || edge.is_ready()).await;
@@ -106,7 +106,7 @@ async fn rtmfp_clients_move_from_edge_to_edge_without_loss_or_duplicates() {
     }
 
     reach("all have watched for a while", joined + 110).await;
-    stage.over.store(true, Ordering::Relaxed);
+    workload.over.store(true, Ordering::Relaxed);
     let (sent, scheme) = publisher.await.expect("the publisher does not panic");
     assert_eq!(scheme, Scheme::Rtmfp);
     reach("all have seen the end", sent - 1).await;
@@ -155,10 +155,10 @@ struct Viewer {
 }
 
 impl Viewer {
-    fn start(stage: &Arc<Stage>, scheme: Scheme) -> Self {
+    fn start(workload: &Arc<Workload>, scheme: Scheme) -> Self {
         let seen = Arc::<Mutex<[Seen; 2]>>::default();
         let error = Arc::<Mutex<Option<String>>>::default();
-        let targets = stage.targets(scheme);
+        let targets = workload.targets(scheme);
         let (kept, told) = (Arc::clone(&seen), Arc::clone(&error));
         let task = async move {
             let [first, others @ ..] = &targets[..] else {
@@ -235,8 +235,8 @@ async fn watch(mut player: Player, seen: &Mutex<[Seen; 2]>) -> Error {
 
 /// Publishes numbered video and audio frames until the test ends. Returns their number, and the
 /// last protocol.
-async fn publish(stage: Arc<Stage>) -> (u32, Scheme) {
-    let targets = stage.targets(Scheme::Rtmfp);
+async fn publish(workload: Arc<Workload>) -> (u32, Scheme) {
+    let targets = workload.targets(Scheme::Rtmfp);
     let options = following(Options::publisher(), &targets[1..]);
     let mut publisher = Publisher::open(&targets[0], &options).await.unwrap();
     let step = u32::try_from(PICTURE.as_millis()).unwrap();
@@ -247,7 +247,7 @@ async fn publish(stage: Arc<Stage>) -> (u32, Scheme) {
     let mut due = tokio::time::interval(PICTURE);
     due.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut number = 0;
-    while !stage.is_over() {
+    while !workload.is_over() {
         tokio::select! {
             biased;
             ended = publisher.idle() => match ended.unwrap() {},
@@ -263,7 +263,7 @@ async fn publish(stage: Arc<Stage>) -> (u32, Scheme) {
             let sent = publisher.send(kind, number * step, body.into()).await;
             sent.unwrap();
         }
-        stage.sent.store(number, Ordering::Relaxed);
+        workload.sent.store(number, Ordering::Relaxed);
         number += 1;
     }
     publisher.flush().await.unwrap();

@@ -70,7 +70,7 @@ async fn next_media(player: &mut Player) -> Message {
 
 #[tokio::test]
 async fn a_stream_published_by_rtmfp_is_played_at_another_edge_by_both_protocols() {
-    let mut cluster = Cluster::start_lossless(2, 2);
+    let cluster = Cluster::start_lossless(2, 2);
     let [target, far] = [0, 1].map(|edge| {
         let url = format!("rtmfp://{}/live/a", cluster.rtmfp(edge));
         url.parse::<Target>().unwrap()

@@ -7,11 +7,10 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use node::config::{Holds, settings};
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::ports;
 use serde_json::Value;
 use tempfile::TempDir;
-
-use crate::jobs::stage::with_ffmpeg;
 
 /// Every word of a canary contains the first. A groupspec has it in hexadecimal.
 const MARKS: [&str; 2] = ["cnry", "636e7279"];

@@ -3,35 +3,13 @@
 use std::fs;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
-use std::process::Command;
 
 use selvage_cluster_tests::lab::field::copy;
-use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{Process, SOON, ports, until_ok};
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+use selvage_cluster_tests::lab::{SOON, Server, ports, until_ok};
 use serde_json::json;
 
 use super::canaries::{canary, walk};
-use crate::jobs::stage::with_ffmpeg;
-use crate::product::site::Api;
-
-/// Starts `selvage serve` with the umask 0.
-fn serve(launch: &Launch, folder: &Path, data: &str) -> (Process, Api) {
-    let (any, mut command) = (ports::any(), Command::new("sh"));
-    let line =
-        format!("umask 0; exec \"$0\" serve --data {data} --rtmp {any} --http {any} --admin {any}");
-    command
-        .args(["-c", &line])
-        .arg(launch.command().get_program());
-    let own = launch.command();
-    for (removed, _) in own.get_envs() {
-        command.env_remove(removed);
-    }
-    let mut process = Process::spawn("serve", command.current_dir(folder));
-    let addr = process.listening("edge-0", "admin");
-    let token = fs::read_to_string(folder.join(data).join("admin.token")).unwrap();
-    let token = token.trim().to_owned();
-    (process, Api { addr, token })
-}
 
 /// Checks the data folder, the origin's folder, the token, and the files of the Raft log.
 #[track_caller]
@@ -66,7 +44,10 @@ fn an_upgrade_makes_the_folder_private_and_an_open_srt_listener_is_refused() {
         fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
     });
 
-    let (mut server, api) = serve(&Launch::default(), folder, "old");
+    let serve = |data| Server::in_folder(folder).data(data).start_after("umask 0");
+    let Server {
+        mut process, api, ..
+    } = serve("old");
     let url = format!(
         "srt://{}?mode=listener&password={}",
         ports::free(1)[0],
@@ -77,11 +58,10 @@ fn an_upgrade_makes_the_folder_private_and_an_open_srt_listener_is_refused() {
         (400.., why) if why.to_string().contains("did you mean `passphrase`?") => Ok(()),
         (status, answer) => Err(format!("{status} {answer}")),
     });
-    server.kill();
-    assert!(!server.stderr().contains("cnry"), "{}", server.stderr());
+    process.kill();
+    assert!(!process.stderr().contains("cnry"), "{}", process.stderr());
     assert_private(&folder.join("old"));
 
-    let (mut server, _) = serve(&Launch::default(), folder, "new");
-    server.kill();
+    serve("new").process.kill();
     assert_private(&folder.join("new"));
 }

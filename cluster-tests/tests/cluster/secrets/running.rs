@@ -10,12 +10,11 @@ use parking_lot::Mutex;
 use selvage_cluster_tests::lab::http::{self, read_head};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{
-    Cluster, Collector, Live, PLAYER, Pace, Process, SOON, ports, until, until_ok, until_some,
+    Api, Cluster, Collector, Live, PLAYER, Pace, Process, SOON, ports, until, until_ok, until_some,
 };
 use serde_json::{Value, json};
 
 use super::canaries::{Canaries, canary, openapi, walk};
-use crate::product::site::Api;
 
 /// A server for all URLs.
 struct Echo {
@@ -292,15 +291,17 @@ fn a_running_cluster_shows_no_secret() {
 
 #[test]
 fn a_rotated_key_does_not_become_a_name_where_publishing_needs_no_key() {
-    let site = crate::product::site::Site::start(1, 1);
-    let issued = site.edges[0].must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
+    let site = Cluster::plan(1, 1).start();
+    let issued = site.edges[0]
+        .api()
+        .must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
     let old = issued["key"].as_str().unwrap();
-    site.edges[0].must("POST /keys/amy/rotate");
+    site.edges[0].api().must("POST /keys/amy/rotate");
     let mut raw = Raw::connect(site.public(0), "live").unwrap();
     let stream = raw.create_stream().unwrap();
     assert_ne!(raw.publish(stream, old).unwrap(), "NetStream.Publish.Start");
     let _other = Live::publish(site.public(0), "live", "b", Pace::real());
-    let log = || site.cluster.edges[0].process.stderr();
+    let log = || site.edges[0].process.stderr();
     until("the later publish is logged", SOON, || {
         log().contains("publish begins")
     });

@@ -1,19 +1,19 @@
 //! A broadcast encoder sends AC-3 as its first audio track, and AAC as its second.
 
 mod needs_system {
-    use selvage_cluster_tests::lab::PLAYER;
     use selvage_cluster_tests::lab::browser::browse;
+    use selvage_cluster_tests::lab::peer::encoder;
+    use selvage_cluster_tests::lab::playlists::variants;
+    use selvage_cluster_tests::lab::{Cluster, PLAYER};
 
-    use crate::jobs::stage::{encoder, variants};
-    use crate::product::site::Plan;
     use crate::srt::{FFMPEG, url};
 
     #[test]
     fn chromium_plays_the_aac_track_and_other_players_keep_the_ac_3_track() {
-        let mut site = Plan::of(1, 1).start();
+        let site = Cluster::plan(1, 1).start();
         let sources = "-re -f lavfi -i testsrc=s=160x90:r=25 -re -f lavfi -i sine=r=48000 -map 0 -map 1 -map 1";
         let codecs = "-c:v libx264 -preset ultrafast -g 25 -pix_fmt yuv420p -c:a:0 ac3 -c:a:1 aac";
-        let (edge, output) = (site.public(0), url(site.cluster.srt(0), "", "live/a"));
+        let (edge, output) = (site.public(0), url(site.srt(0), "", "live/a"));
         let _encoder = encoder(FFMPEG, &format!("{sources} {codecs} -f mpegts {output}"));
 
         let (playlist, _) = variants(edge, "live/a", 2);

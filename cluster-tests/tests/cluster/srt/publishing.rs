@@ -7,10 +7,9 @@ use netlab::Impairment;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{Decoded, Ffmpeg, decode, decode_video};
 use selvage_cluster_tests::lab::weather::Weather;
-use selvage_cluster_tests::lab::{PLAYER, Viewer, http, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Viewer, http, until};
 
 use super::{publish, url};
-use crate::product::site::{Plan, Site};
 
 /// 5 % loss in each direction, and a round trip of 100 ms.
 fn lossy() -> Impairment {
@@ -61,10 +60,10 @@ fn ffmpeg_publishes_b_frames_and_hevc_with_encryption_across_the_wrap_of_the_clo
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("passphrase");
     std::fs::write(&file, "ten-or-more-characters\r\n").unwrap();
-    let mut plan = Plan::of(1, 2);
-    plan.edge_keys = format!("srt.passphrase_file = {file:?}\n");
-    let mut site = plan.start();
-    let (edge, other) = (site.cluster.srt(0), site.public(1));
+    let site = Cluster::plan(1, 2)
+        .edge_keys(&format!("srt.passphrase_file = {file:?}\n"))
+        .start();
+    let (edge, other) = (site.srt(0), site.public(1));
     let secret = "passphrase=ten-or-more-characters&kmrefreshrate=64&kmpreannounce=24";
     // The 33 bits of MPEG-TS wrap after 3 s.
     let wrapping = ["-output_ts_offset", "95439.3"];
@@ -88,7 +87,7 @@ fn ffmpeg_publishes_b_frames_and_hevc_with_encryption_across_the_wrap_of_the_clo
         scope.spawn(|| has_the_frames_of(Fixture::H264, other, "a"));
         has_the_frames_of(Fixture::Hevc, other, "b");
     });
-    let stream = site.edges[1].until("/streams/live/b", |it| {
+    let stream = site.edges[1].api().until("/streams/live/b", |it| {
         it["publisher"]["srt"]["round_trip_ms"].is_u64()
     });
     let publisher = &stream["publisher"];
@@ -104,14 +103,14 @@ fn ffmpeg_publishes_b_frames_and_hevc_with_encryption_across_the_wrap_of_the_clo
 
 #[test]
 fn no_frame_is_missing_with_loss_and_delay_while_the_origin_is_killed() {
-    let mut site = Site::start(3, 2);
-    let weather = Weather::before(site.cluster.srt(0), &lossy(), 1);
+    let mut site = Cluster::plan(3, 2).start();
+    let weather = Weather::before(site.srt(0), &lossy(), 1);
     let mut encoder = publish(
         Fixture::H264,
         &[],
         &url(weather.addr(), "", "publish:live/a"),
     );
-    let (api, other) = (site.edges[1].clone(), site.public(1));
+    let (api, other) = (site.edges[1].api(), site.public(1));
     let before = api.until("/streams/live/a", |it| {
         it["video"].is_object() && it["origin"].is_string()
     });
@@ -130,7 +129,7 @@ fn no_frame_is_missing_with_loss_and_delay_while_the_origin_is_killed() {
         api.until("/streams/live/a", |it| {
             it["viewers_by_protocol"]["rtmp"] == 1
         });
-        let mut origins = site.cluster.origins.iter_mut();
+        let mut origins = site.origins.iter_mut();
         origins
             .find(|it| before["origin"] == it.id)
             .unwrap()
@@ -155,24 +154,27 @@ fn no_frame_is_missing_with_loss_and_delay_while_the_origin_is_killed() {
 
 #[test]
 fn a_second_encoder_stands_by_and_a_lost_one_frees_its_name() {
-    let mut site = Site::start(1, 2);
+    let site = Cluster::plan(1, 2).start();
     let start = |edge, id| publish(Fixture::H264, &[], &url(edge, "", id));
     let viewer = Viewer::play(site.public(1), "live", "a");
-    let mut first = start(site.cluster.srt(0), "live/a?publisher=t");
-    site.edges[0].until("/streams/live/a", |it| it["video"].is_object());
-    let mut second = start(site.cluster.srt(1), "live/a?publisher=t");
+    let mut first = start(site.srt(0), "live/a?publisher=t");
+    site.edges[0]
+        .api()
+        .until("/streams/live/a", |it| it["video"].is_object());
+    let mut second = start(site.srt(1), "live/a?publisher=t");
     until("the second one stands by", PLAYER, || {
-        site.cluster.edges[1]
-            .process
-            .stderr()
-            .contains("standing by")
+        site.edges[1].process.stderr().contains("standing by")
     });
     first.kill();
-    site.edges[0].until("/streams/live/a", |it| it["edge"] == "edge-1");
+    site.edges[0]
+        .api()
+        .until("/streams/live/a", |it| it["edge"] == "edge-1");
     let count = viewer.count();
     until("the viewer goes on", PLAYER, || viewer.count() > count + 50);
 
-    site.edges[1].must(r#"POST /kicks {"stream":"live/a"}"#);
+    site.edges[1]
+        .api()
+        .must(r#"POST /kicks {"stream":"live/a"}"#);
     until("a kicked encoder ends", PLAYER, || second.ended().is_some());
 }
 
@@ -186,8 +188,8 @@ mod needs_system {
 
     #[test]
     fn gstreamer_and_srt_live_transmit_publish_through_loss() {
-        let mut site = Site::start(1, 2);
-        let weather = Weather::before(site.cluster.srt(0), &lossy(), 2);
+        let site = Cluster::plan(1, 2).start();
+        let weather = Weather::before(site.srt(0), &lossy(), 2);
         let (edge, other, relay) = (weather.addr(), site.public(1), ports::free(1)[0]);
         let pipeline = format!(
             "-q filesrc location={} ! flvdemux name=d d.video ! queue ! h264parse ! m. d.audio ! queue ! aacparse ! m. \
@@ -216,13 +218,13 @@ mod needs_system {
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("passphrase");
         std::fs::write(&file, "ten-or-more-characters").unwrap();
-        let mut plan = Plan::of(1, 2)
+        let mut plan = Cluster::plan(1, 2)
             .with("[[access.allow]]\nmay = ['publish']\nkey = 'k-7Qm4vT'\nas = 'live/amy'");
-        plan.edge_keys = format!("srt.passphrase_file = {file:?}\n");
-        let mut site = plan.start();
+        plan = plan.edge_keys(&format!("srt.passphrase_file = {file:?}\n"));
+        let site = plan.start();
         let server = format!(
             "srt://{}?latency=5000000&connect_timeout=30000",
-            site.cluster.srt(0)
+            site.srt(0)
         );
         let obs = Obs::publish_to(
             &server,
@@ -230,7 +232,7 @@ mod needs_system {
             Some(("", "ten-or-more-characters")),
         );
         until_costly("OBS has started and publishes", PLAYER, || {
-            let (_, stream) = site.edges[0].ask("GET /streams/live/amy");
+            let (_, stream) = site.edges[0].api().ask("GET /streams/live/amy");
             (stream["video"]["width"] == 320).then_some(())
         });
         let played = decode(

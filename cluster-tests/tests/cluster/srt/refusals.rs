@@ -133,7 +133,7 @@ fn wrong_passphrases_of_an_address_are_limited_and_srt_can_have_its_own_port() {
         ports::free(1)[0]
     );
     let settings = Settings::new(&keys);
-    let mut cluster = Cluster::start_with(1, 1, &settings.args());
+    let cluster = Cluster::start_with(1, 1, &settings.args());
     let edge = cluster.srt(0);
     assert_ne!(edge, cluster.rtmfp(0));
     let mut reasons =

@@ -3,64 +3,20 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use selvage_cluster_tests::lab::failover::{missed, owner_of, small};
 use selvage_cluster_tests::lab::http::metric;
-use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::Message;
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Viewer, tier, until, until_some};
-
-use crate::product::site::Plan;
-
-/// The number of viewers.
-const VIEWERS: usize = 50;
-
-/// Real time, with small frames, because fifty viewers store everything they receive.
-fn small() -> Pace {
-    Pace {
-        key_bytes: 4_000,
-        ..Pace::real()
-    }
-}
-
-#[test]
-fn fifty_viewers_play_on_when_the_owning_origin_is_killed() {
-    let mut cluster = Cluster::start(2, 2);
-    let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
-    let live = Live::publish(edges[0], "live", "a", small());
-    let viewers: Vec<Viewer> = (0..VIEWERS)
-        .map(|number| Viewer::play(edges[number % 2], "live", "a"))
-        .collect();
-    until("everybody watches", SOON, || {
-        viewers.iter().all(|viewer| viewer.count() > 40)
-    });
-
-    let owner = owner_of(&cluster, "a");
-    cluster.origins[owner].process.kill();
-
-    live.go_on(25);
-    let after = live.newest();
-    viewers.iter().for_each(|viewer| viewer.until_got(&after));
-    live.go_on(100);
-    let sent = live.leave();
-    for viewer in &viewers {
-        viewer.until_got(sent.last().unwrap());
-        assert_eq!(viewer.ended(), None, "a viewer's connection was closed");
-        viewer.look(|seen| is_in_order(&seen.media, &sent));
-        let missed = viewer.look(|seen| missed(&seen.media, &sent));
-        assert_eq!(missed, 0, "the publisher's edge repeats what was lost");
-    }
-}
+use selvage_cluster_tests::lab::{Cluster, Live, SOON, Viewer, tier, until};
 
 #[test]
 fn origins_with_many_streams_keep_little_and_viewers_still_miss_nothing() {
-    let mut site = Plan {
-        origin_keys: "limits.many_streams = 0\n".into(),
-        ..Plan::of(3, 2)
-    }
-    .start();
-    let edges = [site.cluster.edges[0].addr, site.cluster.edges[1].addr];
+    let mut site = Cluster::plan(3, 2)
+        .origin_keys("limits.many_streams = 0")
+        .start();
+    let edges = [site.edges[0].addr, site.edges[1].addr];
     let live = Live::publish(edges[0], "live", "a", small());
-    let owner = owner_of(&site.cluster, "a");
-    let owner = &mut site.cluster.origins[owner];
+    let owner = owner_of(&site, "a");
+    let owner = &mut site.origins[owner];
     // A backlog of 8 s never shrinks to half its size.
     let mut most = 0;
     until("the backlog drops a segment", SOON, || {
@@ -152,58 +108,12 @@ fn a_killed_edge_disconnects_only_its_own_clients() {
     stays.judge(&sent);
 }
 
-/// The origin that granted the stream, according to its log.
-#[track_caller]
-fn owner_of(cluster: &Cluster, name: &str) -> usize {
-    let stream = format!("live/_definst_/{name}");
-    until_some("an origin says that it owns the stream", SOON, || {
-        cluster.origins.iter().position(|origin| {
-            let log = origin.process.stderr();
-            log.lines()
-                .any(|line| line.contains("granted") && line.contains(&stream))
-        })
-    })
-}
-
 /// The longest time between two messages.
 fn longest_gap(media: &[(Instant, Message)]) -> Duration {
     let steps = media
         .windows(2)
         .map(|two| two[1].0.duration_since(two[0].0));
     steps.max().unwrap_or_default()
-}
-
-/// Checks that from the first video frame on, messages are in order, none is repeated, and none
-/// was not sent.
-#[track_caller]
-fn is_in_order(media: &[(Instant, Message)], sent: &[Message]) {
-    let first = media.iter().position(|(_, message)| is_key(message));
-    let mut after = 0;
-    for (number, (_, message)) in media.iter().enumerate().skip(first.unwrap_or(0)) {
-        let place = sent[after..]
-            .iter()
-            .position(|sent| (sent.kind, &sent.body) == (message.kind, &message.body));
-        let place = place.unwrap_or_else(|| {
-            let place = sent.iter().position(|sent| sent.body == message.body);
-            panic!("message {number} is {place:?} of what was sent, and came behind {after}")
-        });
-        after += place + 1;
-    }
-}
-
-/// The number of messages after the first key frame that a viewer did not receive.
-fn missed(media: &[(Instant, Message)], sent: &[Message]) -> usize {
-    let first = media.iter().find(|(_, message)| is_key(message));
-    let first = first.and_then(|(_, key)| sent.iter().position(|message| message.body == key.body));
-    let Some(first) = first else {
-        return sent.len();
-    };
-    let got: std::collections::BTreeSet<&[u8]> =
-        media.iter().map(|(_, message)| &message.body[..]).collect();
-    sent[first..]
-        .iter()
-        .filter(|message| !got.contains(&message.body[..]))
-        .count()
 }
 
 mod timed {

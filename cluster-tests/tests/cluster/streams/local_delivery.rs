@@ -1,16 +1,12 @@
 //! With many streams, `selvage serve` passes frames from a publisher straight to its viewers.
 
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Live, Pace, Process, SOON, Viewer, http, until};
-
-use crate::product::serve::Server;
+use selvage_cluster_tests::lab::{Live, Pace, Process, SOON, Server, Viewer, http, until};
 
 #[test]
 fn viewers_miss_nothing_when_local_delivery_begins_and_ends() {
-    let folder = tempfile::tempdir().unwrap();
     let config = "access.open = true\nrecord.streams = []";
-    std::fs::write(folder.path().join("selvage.toml"), config).unwrap();
-    let mut server = Server::start(folder.path());
+    let mut server = Server::with_config(config);
     let probes = server.process.listening("edge-0", "http");
     let batches = || http::metric(probes, "selvage_origin_batches_sent_total").unwrap();
     let live = Live::publish(server.rtmp, "live", "a", Pace::real());

@@ -97,7 +97,7 @@ fn players(edge: SocketAddr) -> Vec<(Raw, bool)> {
 
 #[test]
 fn early_late_and_recorded_players_get_the_tracks_that_they_announce() {
-    let mut cluster = Cluster::start_lossless(1, 2);
+    let cluster = Cluster::start_lossless(1, 2);
     let edge = cluster.edges[1].addr;
     let mut publisher = NetStream::connect(cluster.edges[0].addr);
     publisher.say("publish", &[Amf::text("a"), Amf::text("record")]);

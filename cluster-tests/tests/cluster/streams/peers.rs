@@ -7,13 +7,11 @@ use std::path::Path;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx};
-use selvage_cluster_tests::lab::raw::{Message, Raw};
+use selvage_cluster_tests::lab::playback::{
+    plays, plays_from_both_edges, until_on_air, until_sent,
+};
+use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{Cluster, Dev, PLAYER, Process, Settings, until};
-
-#[test]
-fn h264_and_aac_play_from_both_edges() {
-    plays_from_both_edges(Fixture::H264);
-}
 
 #[test]
 fn five_seconds_between_key_frames_play_from_both_edges() {
@@ -28,11 +26,6 @@ fn video_without_audio_plays_from_both_edges() {
 #[test]
 fn audio_without_video_plays_from_both_edges() {
     plays_from_both_edges(Fixture::AudioOnly);
-}
-
-#[test]
-fn hevc_by_enhanced_rtmp_plays_from_both_edges() {
-    plays_from_both_edges(Fixture::Hevc);
 }
 
 #[test]
@@ -94,46 +87,6 @@ fn publish_with_gstreamer(sink: &str, url: &str) -> Process {
     Process::spawn("gst-launch-1.0 publishing", &command)
 }
 
-#[test]
-fn tls_carries_publisher_and_players() {
-    let mut dev = Dev::start(2, 2);
-    let _publisher = peer::publish_fast(Fixture::H264, &dev.tls_url(0, "live", "a"));
-    until_on_air(dev.rtmp(1), "a");
-    let url = dev.tls_url(1, "live", "a");
-    plays(Fixture::H264, &url);
-}
-
-/// FFmpeg publishes at edge 0, and plays from edges 1 and 0.
-#[track_caller]
-fn plays_from_both_edges(fixture: Fixture) {
-    let mut dev = Dev::start(2, 2);
-    let _publisher = peer::publish_fast(fixture, &dev.url(0, "live", "a"));
-    until_on_air(dev.rtmp(1), "a");
-    plays(fixture, &dev.url(1, "live", "a"));
-    plays(fixture, &dev.url(0, "live", "a"));
-}
-
-#[track_caller]
-fn plays(fixture: Fixture, url: &str) {
-    let decoded = peer::decode(fixture.ffmpeg(), url, 3);
-    if fixture.has_video() {
-        assert!(
-            decoded.video.len() >= 70,
-            "{} pictures in 3 s",
-            decoded.video.len()
-        );
-        decoded.shows(&peer::decode_file(fixture.ffmpeg(), &fixture.path()));
-    }
-    if fixture.has_audio() {
-        // FLAC has the longest blocks: 4608 samples.
-        assert!(
-            decoded.audio.len() >= 28,
-            "{} blocks of sound in 3 s",
-            decoded.audio.len()
-        );
-    }
-}
-
 /// Decodes two seconds of video and audio with a GStreamer source element and its properties.
 #[track_caller]
 fn plays_in_gstreamer(source: &[&str]) {
@@ -146,24 +99,10 @@ fn plays_in_gstreamer(source: &[&str]) {
     peer::gstreamer(source.iter().copied().chain(rest));
 }
 
-/// Waits until a stream of the application `live` sends media.
-#[track_caller]
-fn until_on_air(edge: SocketAddr, name: &str) {
-    until_sent(edge, name, |_| true);
-}
-
 /// Waits until a stream of the application `live` sends a key frame of H.264.
 #[track_caller]
 fn until_key_frame(edge: SocketAddr, name: &str) {
     until_sent(edge, name, is_key);
-}
-
-#[track_caller]
-fn until_sent(edge: SocketAddr, name: &str, wanted: impl Fn(&Message) -> bool) {
-    let mut viewer = Raw::connect(edge, "live").expect("the edge takes players");
-    let stream = viewer.create_stream().expect("the edge gives streams");
-    viewer.play(stream, name).expect("the edge lets play");
-    while !wanted(&viewer.read_media().expect("the stream is on air")) {}
 }
 
 fn size_of(file: &Path) -> u64 {

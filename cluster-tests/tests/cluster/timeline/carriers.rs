@@ -20,7 +20,7 @@ use std::time::Duration;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
 use selvage_cluster_tests::lab::{PLAYER, http, ports, until_ok};
 
-use super::cases::{self, Case, Stage};
+use super::cases::{self, Case, RecordingCluster};
 use super::encoder::{Encoder, Sent};
 use super::matrix::for_all;
 use super::probe::Probed;
@@ -98,14 +98,14 @@ fn serve(handle: impl Fn(TcpStream) + Send + Sync + 'static) -> SocketAddr {
 }
 
 /// A cluster that pulls each case from the URL with its name after `prefix`.
-fn pulling(cases: &[Case], prefix: &str, suffix: &str) -> Stage {
+fn pulling(cases: &[Case], prefix: &str, suffix: &str) -> RecordingCluster {
     let mut rules = String::new();
     for Case { name, encoder } in cases {
         let is_other = encoder.frames(AUDIO).any(|it| it.body[0] != 0xaf);
         let rule = format!("streams = 'live/{name}'\nurl = '{prefix}/{name}{suffix}'");
         writeln!(rules, "[[pull]]\n{rule}\ncopy_audio = {is_other}").unwrap();
     }
-    Stage::start(&[], &rules)
+    RecordingCluster::start(&[], &rules)
 }
 
 fn compare(recorded: &Encoder, case: &Case) -> Result<(), String> {
@@ -121,16 +121,16 @@ fn compare(recorded: &Encoder, case: &Case) -> Result<(), String> {
 }
 
 #[track_caller]
-fn judge(stage: &Stage, cases: &[Case]) {
+fn judge(setup: &RecordingCluster, cases: &[Case]) {
     let (mut waiting, mut faults): (Vec<&Case>, _) = (cases.iter().collect(), Vec::new());
     until_ok(PLAYER + LONGEST_CASE, || {
         while let Some(case) = waiting.last() {
             let path = format!("/recordings/live/{}", case.name);
-            let (_, list) = http::get(stage.edge, &format!("{path}/index.m3u8")).unwrap();
+            let (_, list) = http::get(setup.edge, &format!("{path}/index.m3u8")).unwrap();
             if !list.contains("#EXT-X-ENDLIST") {
                 return Err(format!("{path} is not complete: {list}\n{faults:#?}"));
             }
-            let file = http::get_bytes(stage.edge, &format!("{path}.flv")).unwrap();
+            let file = http::get_bytes(setup.edge, &format!("{path}.flv")).unwrap();
             let fault = compare(&Encoder::of(&file), case).err();
             faults.extend(fault.map(|fault| format!("{}: {fault}", case.name)));
             waiting.pop();
@@ -142,13 +142,13 @@ fn judge(stage: &Stage, cases: &[Case]) {
 
 #[test]
 fn every_case_has_all_its_frames_at_their_times_over_srt() {
-    let (cases, mut stage) = (cases_of(Srt), Stage::start(&[], ""));
-    let edge = stage.srt();
-    let faults = for_all(&stage, &cases, |_, case| {
+    let (cases, mut setup) = (cases_of(Srt), RecordingCluster::start(&[], ""));
+    let edge = setup.srt();
+    let faults = for_all(&setup, &cases, |_, case| {
         Vec::from_iter(caller::publish(edge, case).err())
     });
     assert!(faults.is_empty(), "{}", faults.join("\n"));
-    judge(&stage, &cases);
+    judge(&setup, &cases);
 }
 
 #[test]
@@ -179,11 +179,11 @@ fn the_video_of_every_case_has_all_its_frames_at_their_times_over_whip() {
     for case in &mut cases {
         case.encoder.all.retain(|it| it.kind == VIDEO);
     }
-    let stage = Stage::start(&[], "");
+    let setup = RecordingCluster::start(&[], "");
     std::thread::scope(|scope| {
         for case in &cases {
-            scope.spawn(|| whip::publish(stage.edge, case));
+            scope.spawn(|| whip::publish(setup.edge, case));
         }
     });
-    judge(&stage, &cases);
+    judge(&setup, &cases);
 }

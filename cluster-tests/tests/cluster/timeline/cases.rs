@@ -175,14 +175,14 @@ fn chosen(cases: impl IntoIterator<Item = (&'static str, Encoder)>) -> Vec<Case>
     all.map(|(name, encoder)| Case { name, encoder }).collect()
 }
 
-pub(super) struct Stage {
+pub(super) struct RecordingCluster {
     pub(super) origin: SocketAddr,
     pub(super) edge: SocketAddr,
     pub(super) folder: TempDir,
     cluster: Cluster,
 }
 
-impl Stage {
+impl RecordingCluster {
     pub(super) fn srt(&mut self) -> SocketAddr {
         self.cluster.srt(0)
     }

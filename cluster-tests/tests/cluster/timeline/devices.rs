@@ -5,12 +5,12 @@ mod variations;
 
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-use selvage_cluster_tests::lab::{PLAYER, stays, until};
+use selvage_cluster_tests::lab::peer::encoder;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, stays, until};
 
 use self::bench::{Bench, Input};
-use crate::jobs::stage::{encoder, with_ffmpeg};
-use crate::product::site::{Plan, Site};
 use crate::srt::{FFMPEG, url};
 
 /// The files in `proto/streams/remux/tests/inputs`, and whether browsers play them as they are.
@@ -76,8 +76,8 @@ fn a_destination_that_names_no_codecs_gets_aac_for_ac_3() {
         "[[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live/a'\n",
         destination.rtmp
     );
-    let mut site = Site::start_with(1, 1, &(with_ffmpeg() + &rule));
-    let (input, output) = (path("ac3"), url(site.cluster.srt(0), "", "live/a"));
+    let site = Cluster::plan(1, 1).with(&(with_ffmpeg() + &rule)).start();
+    let (input, output) = (path("ac3"), url(site.srt(0), "", "live/a"));
     let _encoder = encoder(
         FFMPEG,
         &format!("-re -stream_loop -1 -i {input} -c copy -f mpegts {output}"),
@@ -89,17 +89,17 @@ fn a_destination_that_names_no_codecs_gets_aac_for_ac_3() {
 
 #[test]
 fn mp2_that_is_converted_is_no_problem() {
-    let plan = Plan {
-        edge_keys: "problems.stall = '2s'\n".to_owned(),
-        ..Plan::of(1, 1)
-    };
-    let mut site = plan.with(&with_ffmpeg()).start();
-    let (input, output) = (path("plain"), url(site.cluster.srt(0), "", "live/a"));
+    let site = Cluster::plan(1, 1)
+        .edge_keys("problems.stall = '2s'")
+        .with(&with_ffmpeg())
+        .start();
+    let (input, output) = (path("plain"), url(site.srt(0), "", "live/a"));
     let line = format!("-re -stream_loop -1 -i {input} -c:v copy -c:a mp2 -f mpegts {output}");
     let _encoder = encoder(FFMPEG, &line);
     site.until_job("browsers.aac", |it| it["state"] == "running");
     let is_quiet = || {
         !site.edges[0]
+            .api()
             .must("GET /problems")
             .to_string()
             .contains("not_in_hls")
@@ -109,12 +109,13 @@ fn mp2_that_is_converted_is_no_problem() {
 }
 
 mod needs_system {
-    use selvage_cluster_tests::lab::PLAYER;
     use selvage_cluster_tests::lab::browser::{browse, until_said};
+    use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+    use selvage_cluster_tests::lab::peer::encoder;
+    use selvage_cluster_tests::lab::playlists::variants;
+    use selvage_cluster_tests::lab::{Cluster, PLAYER};
 
     use super::{Bench, FILES, file, path};
-    use crate::jobs::stage::{encoder, variants, with_ffmpeg};
-    use crate::product::site::Site;
     use crate::srt::{FFMPEG, url};
 
     fn plays(urls: &[String]) {
@@ -149,8 +150,8 @@ mod needs_system {
 
     #[test]
     fn audio_that_browsers_cannot_play_is_converted_without_a_rule() {
-        let mut site = Site::start_with(1, 1, &with_ffmpeg());
-        let (edge, srt) = (site.public(0), site.cluster.srt(0));
+        let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+        let (edge, srt) = (site.public(0), site.srt(0));
         let streams = [
             ("live/a", "ac3"),
             ("live/rec", "aac-channel-configuration-0"),
@@ -173,7 +174,7 @@ mod needs_system {
             );
         }
         plays(&streams.map(|(stream, _)| format!("http://{edge}/{stream}")));
-        site.edges[0].until("/problems", |it| {
+        site.edges[0].api().until("/problems", |it| {
             let all = it["problems"].as_array().unwrap().iter();
             let open: Vec<_> = all.filter(|it| it["code"] == "not_in_browsers").collect();
             matches!(open[..], [it] if it.to_string().contains("live/rec") && it.to_string().contains("not in the recording"))
@@ -184,8 +185,8 @@ mod needs_system {
 
     #[test]
     fn a_waiting_page_plays_converted_audio_and_goes_on_with_the_next_encoder() {
-        let mut site = Site::start_with(1, 1, &with_ffmpeg());
-        let (edge, srt) = (site.public(0), site.cluster.srt(0));
+        let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+        let (edge, srt) = (site.public(0), site.srt(0));
         let script = format!(
             r#"const pages = [await browser.newPage(), await browser.newPage()];
             await Promise.all(pages.map((page, index) => page.goto(`http://{edge}/live/${{index}}`)));
@@ -216,7 +217,9 @@ mod needs_system {
         );
         until_said(&mut browser, "converted");
         first.terminate();
-        site.edges[0].until("/overview", |it| it["streams"] == 1);
+        site.edges[0]
+            .api()
+            .until("/overview", |it| it["streams"] == 1);
         let _second = encode("live/0", 128, "aac");
         browser.wait(PLAYER).well("the pages");
         site.until_job("browsers.aac", |it| {

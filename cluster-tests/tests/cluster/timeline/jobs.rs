@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use selvage_cluster_tests::lab::api::TOKEN;
 use selvage_cluster_tests::lab::feed::tags;
+use selvage_cluster_tests::lab::jobs::with_ffmpeg;
+use selvage_cluster_tests::lab::playlists::segments;
 use selvage_cluster_tests::lab::raw::kind::{AUDIO, VIDEO};
-use selvage_cluster_tests::lab::{Cadence, PLAYER, http, ports, until, until_some};
+use selvage_cluster_tests::lab::{Api, Cadence, PLAYER, http, ports, until, until_some};
 
-use super::cases::{self, Case, Stage, publish};
+use super::cases;
+use super::cases::{Case, RecordingCluster, publish};
 use super::matrix::{folder, until_complete};
 use super::probe::probe;
-use crate::jobs::stage::{segments, with_ffmpeg};
-use crate::product::site::{Api, TOKEN};
 
 /// How much faster than real time the cases are published.
 const SPEED: u128 = 2;
@@ -29,8 +31,13 @@ fn has_jobs(api: &Api, name: &str) -> bool {
         == 2
 }
 
-fn judge(stage: &Stage, api: &Api, destination: &Stage, case: &Case) -> Result<(), String> {
-    let (name, edge) = (case.name, stage.edge);
+fn judge(
+    setup: &RecordingCluster,
+    api: &Api,
+    destination: &RecordingCluster,
+    case: &Case,
+) -> Result<(), String> {
+    let (name, edge) = (case.name, setup.edge);
     let has_video = case
         .encoder
         .all
@@ -91,7 +98,7 @@ fn judge(stage: &Stage, api: &Api, destination: &Stage, case: &Case) -> Result<(
                 "the source has {source:?}, the rendition {rendition:?}"
             ));
         }
-        let saved = folder(stage, case);
+        let saved = folder(setup, case);
         std::fs::create_dir_all(&saved).unwrap();
         for (number, (own, other)) in common.iter().rev().skip(1) {
             if (&own.date, own.discontinuity, own.duration_ms)
@@ -167,14 +174,11 @@ fn judge(stage: &Stage, api: &Api, destination: &Stage, case: &Case) -> Result<(
 
 #[test]
 fn every_case_has_its_segments_in_a_rendition_and_its_frames_in_a_push() {
-    let (mut cases, destination) = (cases::all(), Stage::start(&[], ""));
+    let (mut cases, destination) = (cases::all(), RecordingCluster::start(&[], ""));
     cases.extend(cases::of_rtmp());
     let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, TOKEN).unwrap();
-    let api = Api {
-        addr: ports::free(1)[0],
-        token: TOKEN.to_owned(),
-    };
+    let api = Api::new(ports::free(1)[0], TOKEN);
     let admin = format!(
         "[admin]\nlisten = '{}'\ntoken_file = {:?}\n",
         api.addr,
@@ -187,9 +191,9 @@ fn every_case_has_its_segments_in_a_rendition_and_its_frames_in_a_push() {
         destination.edge
     );
     // A rendition gets its first viewer at its end. An origin with many streams would have only the last segment left to compare.
-    let stage = Stage::start_with(&[], "limits.many_streams = 1000", &(rules + &admin));
+    let setup = RecordingCluster::start_with(&[], "limits.many_streams = 1000", &(rules + &admin));
     let judge = |case: &Case| {
-        judge(&stage, &api, &destination, case)
+        judge(&setup, &api, &destination, case)
             .err()
             .map(|why| format!("{}: {why}", case.name))
     };

@@ -9,7 +9,7 @@ use std::time::Instant;
 use selvage_cluster_tests::judge::playlist::Watch;
 use selvage_cluster_tests::lab::{PLAYER, http, until_some};
 
-use super::cases::{self, Case, Stage, publish};
+use super::cases::{self, Case, RecordingCluster, publish};
 use super::probe::{Track, probe};
 
 /// Cases that are judged at a time.
@@ -151,17 +151,17 @@ fn stored(edge: SocketAddr, stream: &str, folder: &Path) -> [PathBuf; 3] {
     [download.finish(), mp4, flv]
 }
 
-pub(super) fn folder(stage: &Stage, case: &Case) -> PathBuf {
-    stage.folder.path().join(".outputs").join(case.name)
+pub(super) fn folder(setup: &RecordingCluster, case: &Case) -> PathBuf {
+    setup.folder.path().join(".outputs").join(case.name)
 }
 
 /// Publishes a case. Returns the rules that playlists broke.
-pub(super) fn follow(stage: &Stage, case: &Case) -> Vec<String> {
-    live(stage.edge, case, &folder(stage, case))
+pub(super) fn follow(setup: &RecordingCluster, case: &Case) -> Vec<String> {
+    live(setup.edge, case, &folder(setup, case))
 }
 
-fn judge(stage: &Stage, case: &Case) -> Vec<String> {
-    let (edge, name, folder) = (stage.edge, case.name, folder(stage, case));
+fn judge(setup: &RecordingCluster, case: &Case) -> Vec<String> {
+    let (edge, name, folder) = (setup.edge, case.name, folder(setup, case));
     let (live, mut faults) = (folder.join("live/all.m3u8"), Vec::new());
     let recorded = stored(edge, &format!("live/{name}"), &folder.join("recorded"));
     let vod = stored(edge, &format!("vod/{name}"), &folder.join("vod"));
@@ -231,12 +231,12 @@ fn judge(stage: &Stage, case: &Case) -> Vec<String> {
 
 /// Runs a step for all cases. Returns its faults.
 pub(super) fn for_all(
-    stage: &Stage,
+    setup: &RecordingCluster,
     cases: &[Case],
-    step: impl Fn(&Stage, &Case) -> Vec<String> + Sync,
+    step: impl Fn(&RecordingCluster, &Case) -> Vec<String> + Sync,
 ) -> Vec<String> {
     let named = |case: &Case| {
-        let (name, faults) = (case.name, step(stage, case));
+        let (name, faults) = (case.name, step(setup, case));
         faults
             .into_iter()
             .map(move |fault| format!("{name}: {fault}"))
@@ -258,9 +258,9 @@ fn every_case_has_all_its_frames_at_their_times_in_every_output() {
     cases.extend(cases::of_rtmp());
     // RTMP has no counters.
     cases.retain(|it| !it.name.starts_with("counters-"));
-    let stage = Stage::start(&cases, "");
+    let setup = RecordingCluster::start(&cases, "");
     let faults = [follow, judge]
-        .map(|step| for_all(&stage, &cases, step))
+        .map(|step| for_all(&setup, &cases, step))
         .concat();
     assert!(faults.is_empty(), "{}", faults.join("\n"));
 }

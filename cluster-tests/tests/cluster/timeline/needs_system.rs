@@ -6,7 +6,7 @@ use selvage_cluster_tests::lab::browser::{Libraries, browse, until_said};
 use selvage_cluster_tests::lab::raw::kind::{DATA, VIDEO};
 use selvage_cluster_tests::lab::{PLAYER, Process};
 
-use super::cases::{self, Case, Stage, publish, regular};
+use super::cases::{self, Case, RecordingCluster, publish, regular};
 use super::encoder::Sent;
 use super::matrix::{self, folder};
 
@@ -78,9 +78,9 @@ fn start(browser: &mut Process, url: &str) {
     until_said(browser, &format!("requested {url}"));
 }
 
-fn stage(cases: &[Case]) -> Stage {
+fn setup(cases: &[Case]) -> RecordingCluster {
     let libraries = Libraries::Installed.setting();
-    Stage::start(
+    RecordingCluster::start(
         cases,
         &format!("http.player_libraries = '{}'", libraries.display()),
     )
@@ -116,11 +116,11 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
             .into_iter()
             .filter(|it| more.contains(&it.name)),
     );
-    let stage = stage(&cases);
-    assert_eq!(matrix::for_all(&stage, &cases, matrix::follow), [""; 0]);
+    let setup = setup(&cases);
+    assert_eq!(matrix::for_all(&setup, &cases, matrix::follow), [""; 0]);
     let lists = cases.iter().flat_map(|case| {
-        let (name, live) = (case.name, folder(&stage, case).join("live"));
-        matrix::until_complete(stage.edge, &format!("live/{name}"));
+        let (name, live) = (case.name, folder(&setup, case).join("live"));
+        matrix::until_complete(setup.edge, &format!("live/{name}"));
         let lists = [
             (
                 format!("/{name}/all.m3u8"),
@@ -133,7 +133,7 @@ fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() 
     });
     let play = |lists: Vec<(&'_ Case, List)>| {
         let urls: Vec<List> = lists.iter().map(|(_, list)| list.clone()).collect();
-        let mut browser = browser(stage.edge, &urls);
+        let mut browser = browser(setup.edge, &urls);
         browser.hang_up();
         let done = browser.wait(PLAYER * 4).well("the browser");
         let results = lists
@@ -183,18 +183,18 @@ fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times(
         with_cues("aac", regular(8_000)),
         with_cues("mp3", cases::file("mp3-audio")),
     ];
-    let stage = stage(&[]);
+    let setup = setup(&[]);
     for case in &cases {
         let live = format!("/live/{}/index.m3u8", case.name);
         let usual = live.replace("index", "live");
         let recorded = format!("/recordings{live}");
         let lists = [(&live, 1), (&usual, 8), (&recorded, 8)];
         let lists = lists.map(|(url, rate)| (url.clone(), rate, None));
-        let mut browser = browser(stage.edge, &lists);
+        let mut browser = browser(setup.edge, &lists);
         start(&mut browser, &live);
-        publish(stage.edge, case, cases::in_real_time());
+        publish(setup.edge, case, cases::in_real_time());
         start(&mut browser, &usual);
-        matrix::until_complete(stage.edge, &format!("live/{}", case.name));
+        matrix::until_complete(setup.edge, &format!("live/{}", case.name));
         start(&mut browser, &recorded);
         let done = browser.wait(PLAYER).well("the browser");
         for url in [usual, recorded] {
@@ -216,10 +216,10 @@ mod timed {
             name: "still",
             encoder: regular(15_000).without(VIDEO, 5_000..12_000),
         };
-        let (stage, live) = (stage(&[]), "/live/still/index.m3u8");
-        let mut browser = browser(stage.edge, &[(live.into(), 1, None)]);
+        let (setup, live) = (setup(&[]), "/live/still/index.m3u8");
+        let mut browser = browser(setup.edge, &[(live.into(), 1, None)]);
         start(&mut browser, live);
-        publish(stage.edge, &case, cases::in_real_time());
+        publish(setup.edge, &case, cases::in_real_time());
         let done = browser.wait(PLAYER).well("the browser");
         assert_eq!(played(&done.stdout, live, &case).err(), None);
         let line = done.stdout.lines().find(|line| line.starts_with(live));

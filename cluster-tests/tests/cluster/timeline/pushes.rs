@@ -4,14 +4,15 @@ use selvage_cluster_tests::lab::live::is_picture;
 use selvage_cluster_tests::lab::raw::kind::AUDIO;
 use selvage_cluster_tests::lab::{SOON, Viewer, until};
 
-use super::cases::{Case, Stage, publish, regular};
+use super::cases::{Case, RecordingCluster, publish, regular};
 
 #[test]
 fn a_push_begins_at_0_and_continues_through_jumps_and_publishers() {
     const HOUR: i64 = 3_600_000;
-    let destination = Stage::start(&[], "");
+    let destination = RecordingCluster::start(&[], "");
     let url = format!("rtmp://{}/live/a", destination.edge);
-    let stage = Stage::start(&[], &format!("[[push]]\nstreams = 'live/a'\nurl = '{url}'"));
+    let setup =
+        RecordingCluster::start(&[], &format!("[[push]]\nstreams = 'live/a'\nurl = '{url}'"));
     // An RTMP viewer gets the timestamps as they are pushed.
     let viewer = Viewer::play(destination.edge, "live", "a");
     let times = || -> Vec<i64> {
@@ -24,7 +25,7 @@ fn a_push_begins_at_0_and_continues_through_jumps_and_publishers() {
         let start = regular(6_000).jump(0, (5 + round) * HOUR);
         let encoder = start.jump(2_500, HOUR).jump(4_500, -(6 + round) * HOUR);
         let (case, mut pictures) = (Case { name: "a", encoder }, times().len());
-        publish(stage.edge, &case, |sent| {
+        publish(setup.edge, &case, |sent| {
             if sent.is_frame() && sent.kind != AUDIO {
                 // The push joins at the first key frame, and then follows each frame.
                 until("the destination has the last frame", SOON, || {

@@ -8,7 +8,7 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::{Cadence, PLAYER, SOON, http, until};
 
-use super::cases::{self, Case, Stage, publish, regular};
+use super::cases::{self, Case, RecordingCluster, publish, regular};
 
 /// A publish of this many milliseconds has a playlist before it ends.
 const LISTED_MS: i64 = 8_500;
@@ -93,14 +93,14 @@ fn name_in(line: &str) -> Option<&str> {
 
 #[test]
 fn both_releases_have_the_same_playlists_and_files_for_every_encoder() {
-    let stage = Stage::start(&[], "");
-    let config = stage.folder.path().join("edge.toml");
+    let setup = RecordingCluster::start(&[], "");
+    let config = setup.folder.path().join("edge.toml");
     let flags = ["--config", config.to_str().unwrap()];
-    let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[stage.origin], &flags);
+    let old = Node::lasting_edge_as(&Launch::earlier(), 1, &[setup.origin], &flags);
     until("the earlier edge is ready", SOON, || old.is_ready());
     let edges = Edges {
         previous: old.addr,
-        current: stage.edge,
+        current: setup.edge,
     };
     for (name, at) in [("regular", edges.current), ("at-old-edge", edges.previous)] {
         let encoder = regular(9_000);

@@ -4,32 +4,10 @@ use std::path::Path;
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::browser::Browser;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg, program, publish_fast};
+use selvage_cluster_tests::lab::peer::{self, program, publish_fast};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, ports, until};
 use selvage_cluster_tests::target::target_dir;
-
-#[test]
-fn players_and_publishers_use_rtmpt() {
-    let mut cluster = Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
-    let rtmps = cluster.edges[1].process.listening("edge-1", "rtmps");
-    let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
-    let _publisher = publish_fast(Fixture::H264, &format!("rtmpt://{near}/live/a"));
-    until("the stream is on air", PLAYER, || {
-        http::get(far, "/live/a/index.m3u8").is_ok_and(|(code, _)| code == 200)
-    });
-    for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
-        let packets = peer::packets(ffmpeg, &format!("rtmpt://{far}/live/a"), 3);
-        assert!(
-            packets.len() == 2 && packets[0] >= 70,
-            "{ffmpeg:?}: {packets:?}"
-        );
-    }
-    let packets = peer::packets(Ffmpeg::Legacy, &format!("rtmpts://{rtmps}/live/a"), 3);
-    assert!(packets.len() == 2, "RTMPTS: {packets:?}");
-    let metrics = http::get(cluster.edges[1].http, "/metrics").unwrap().1;
-    assert!(metrics.contains("protocol=\"rtmpt\"} 3"), "{metrics}");
-}
 
 /// A page that uses a shared object with the client that the edge serves.
 const PAGE: &str = r#"<!doctype html><meta charset="utf-8">
@@ -89,23 +67,6 @@ fn pages_of_others_may_not_connect_and_the_client_has_types() {
         types.contains("(name: Name, value?: Data[Name] | null): void;"),
         "{types}"
     );
-}
-
-#[test]
-fn old_players_and_publishers_use_rtmpe() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, "listen.rtmpe = true\n").unwrap();
-    let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
-    let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
-    // This file is published by the newer FFmpeg: version 5.1 has no RTMPE.
-    let _publisher = publish_fast(Fixture::Hevc, &format!("rtmpe://{near}/live/a"));
-    for scheme in ["rtmpe", "rtmpte"] {
-        let packets = peer::packets(Ffmpeg::Modern, &format!("{scheme}://{far}/live/a"), 3);
-        assert!(packets[0] >= 60, "{scheme}: {packets:?}");
-    }
-    let metrics = http::get(cluster.edges[1].http, "/metrics").unwrap().1;
-    assert!(metrics.contains("protocol=\"rtmpe\"} 2"), "{metrics}");
 }
 
 mod needs_system {

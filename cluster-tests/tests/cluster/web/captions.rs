@@ -5,10 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, until};
-
-use crate::jobs::stage::encoder;
 
 fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).to_owned()
@@ -41,10 +39,10 @@ fn a_playlist_declares_the_captions_of_obs() {
 mod needs_system {
     use selvage_cluster_tests::lab::browser::{Libraries, browse, until_said};
     use selvage_cluster_tests::lab::cluster::Node;
+    use selvage_cluster_tests::lab::jobs::with_ffmpeg;
     use selvage_cluster_tests::lab::peer::program;
 
     use super::*;
-    use crate::jobs::stage::with_ffmpeg;
 
     #[test]
     fn each_player_shows_the_captions_of_obs_also_in_a_rendition() {

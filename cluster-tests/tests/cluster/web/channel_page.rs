@@ -3,39 +3,35 @@
 use selvage_cluster_tests::lab::browser::{browse, until_said};
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::peer::{Ffmpeg, publish, publish_once_fast};
-use selvage_cluster_tests::lab::{PLAYER, SOON, until_some};
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder, publish, publish_once_fast};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, until_some};
 use serde_json::json;
-
-use crate::jobs::stage::encoder;
-use crate::product::site::{Plan, Site, TOKEN};
 
 const TITLE: &str = r#"Spring concert "><img src=x onerror=alert(1)> <body a="/b">"#;
 
 /// A cluster with the channel `rec`, which has texts and a poster. Returns the channel's key, too.
-fn site_with_channel() -> (Site, String) {
-    let plan = Plan {
-        origin_keys: "record.session_gap = '0s'\n".into(),
-        ..Plan::of(1, 1)
-    };
-    let site = plan.start();
+fn site_with_channel() -> (Cluster, String) {
+    let site = Cluster::plan(1, 1)
+        .origin_keys("record.session_gap = '0s'")
+        .start();
     let settings = json!({
         "name": "rec",
         "title": TITLE,
         "description": "Classes 3 & 4 sing.\nDoors open at six.",
         "off_air_text": "We go live on <b>Friday</b>.",
     });
-    let created = site.edges[0].must(&format!("POST /channels {settings}"));
+    let created = site.edges[0]
+        .api()
+        .must(&format!("POST /channels {settings}"));
     let file = site.folder.path().join("poster.png");
     let draw = format!(
         "-f lavfi -i smptebars=s=320x180 -frames:v 1 {}",
         file.display()
     );
     encoder(Ffmpeg::Legacy, &draw).wait(PLAYER).well("ffmpeg");
-    let upload = Request::new("PUT", "/api/v1/channels/rec/poster")
-        .headers(&[format!("Authorization: Bearer {TOKEN}")])
-        .body(&std::fs::read(file).unwrap());
-    assert_eq!(upload.send(site.edges[0].addr).unwrap().status, 200);
+    let upload =
+        Request::new("PUT", "/api/v1/channels/rec/poster").body(&std::fs::read(file).unwrap());
+    assert_eq!(site.edges[0].api().send(upload).status, 200);
     (site, created["key"].as_str().unwrap().to_owned())
 }
 
@@ -73,8 +69,10 @@ fn only_a_public_channel_has_a_link_preview() {
     let image = get(image.split('"').next().unwrap(), "*/*");
     assert_eq!(image.header("content-type"), Some("image/png"));
 
-    site.edges[0].must(r#"POST /channels/rec {"private": true}"#);
-    let link = site.edges[0].must("POST /channels/rec/links {}");
+    site.edges[0]
+        .api()
+        .must(r#"POST /channels/rec {"private": true}"#);
+    let link = site.edges[0].api().must("POST /channels/rec/links {}");
     for path in ["/live/rec", link["page"].as_str().unwrap()] {
         let page = get(path, "text/html").text();
         assert!(page.contains("<video"), "{page}");
@@ -188,7 +186,7 @@ mod needs_system {
     #[test]
     fn parents_wait_watch_rewind_and_lose_a_revoked_link() {
         let (site, key) = site_with_channel();
-        let (api, url) = (&site.edges[0], site.cluster.url(0, "live", &key));
+        let (api, url) = (&site.edges[0].api(), site.url(0, "live", &key));
         publish_once_fast(Fixture::H264, &url)
             .wait(PLAYER)
             .well("ffmpeg");

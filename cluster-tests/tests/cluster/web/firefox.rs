@@ -1,13 +1,11 @@
 //! The viewers' page in Firefox. Playwright cannot drive Debian's build, so the script speaks `WebDriver BiDi` itself.
 
 mod needs_system {
-    use selvage_cluster_tests::lab::browser::Libraries;
+    use selvage_cluster_tests::lab::browser::{Firefox, Libraries};
     use selvage_cluster_tests::lab::cluster::Node;
     use selvage_cluster_tests::lab::fixture::Fixture;
     use selvage_cluster_tests::lab::peer::{program, publish};
-    use selvage_cluster_tests::lab::{PLAYER, Process, until_some};
-
-    use crate::product::site::Site;
+    use selvage_cluster_tests::lab::{Cluster, PLAYER, Process};
 
     /// Takes the URL of the browser and those of the pages as arguments.
     const SCRIPT: &str = r##"
@@ -58,25 +56,14 @@ mod needs_system {
 
     #[test]
     fn firefox_plays_and_rewinds_with_and_without_the_libraries() {
-        let site = Site::start(1, 1);
+        let site = Cluster::plan(1, 1).start();
         let config = Libraries::Absent.config("");
-        let origins = [site.cluster.origins[0].addr];
+        let origins = [site.origins[0].addr];
         let bare = Node::edge(1, &origins, &["--config", config.to_str().unwrap()]);
-        let _publisher = publish(Fixture::H264, &site.cluster.url(0, "live", "rec"));
-        let home = tempfile::tempdir().unwrap();
-        let no_other_hosts = r#"user_pref("network.dns.disabled", true);"#;
-        std::fs::write(home.path().join("user.js"), no_other_hosts).unwrap();
-        let mut firefox = program("firefox-esr", "firefox-esr");
-        firefox.env("HOME", home.path());
-        firefox.args(["--headless", "--remote-debugging-port", "0", "--profile"]);
-        let firefox = Process::spawn("firefox", firefox.arg(home.path()));
-        let endpoint = until_some("Firefox listens", PLAYER * 2, || {
-            let said = firefox.stderr();
-            let (_, rest) = said.split_once("BiDi listening on ")?;
-            Some(rest.split_once('\n')?.0.to_owned())
-        });
+        let _publisher = publish(Fixture::H264, &site.url(0, "live", "rec"));
+        let firefox = Firefox::start();
         let mut node = program("node", "nodejs");
-        node.args(["--eval", SCRIPT, &endpoint]);
+        node.args(["--eval", SCRIPT, &firefox.endpoint]);
         // The queries differ, so that each URL loads a new page.
         node.arg(format!("http://{}/live/rec", site.public(0)));
         node.arg(format!("http://{}/live/rec?again#hls", site.public(0)));

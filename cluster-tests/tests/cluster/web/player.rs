@@ -53,19 +53,6 @@ fn an_edge_without_the_libraries_redirects_to_the_locked_versions() {
     assert!(!page.contains("mpegts.js"), "{page}");
 }
 
-#[test]
-fn a_folder_without_the_libraries_is_refused_with_the_missing_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = folder.path().to_str().unwrap();
-    let args = "dev --rtmp-port 0 --rtmps-port 0 --http-port 0 --admin-port 0 --player-libraries";
-    let ended = Process::selvage("dev", args.split(' ').chain([folder])).wait(SOON);
-    assert!(!ended.status.success());
-    let missing = format!("{folder}/hls.js/dist/hls.min.js");
-    for part in ["http.player_libraries", &missing] {
-        assert!(ended.stderr.contains(part), "{}", ended.stderr);
-    }
-}
-
 mod needs_system {
     use super::*;
 

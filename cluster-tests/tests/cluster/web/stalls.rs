@@ -4,10 +4,9 @@ mod timed {
     use selvage_cluster_tests::fixture::encoded;
     use selvage_cluster_tests::lab::browser::{Libraries, browse};
     use selvage_cluster_tests::lab::cluster::Node;
-    use selvage_cluster_tests::lab::{Cluster, PLAYER, peer::Ffmpeg};
+    use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
+    use selvage_cluster_tests::lab::{Cluster, PLAYER};
     use serde_json::{Value, json};
-
-    use crate::jobs::stage::encoder;
 
     /// Each player has its edge's libraries and further keys, the page's fragment, and the milliseconds of each pause.
     /// Returns what `stalls.js` has seen of each.

@@ -4,11 +4,9 @@ use selvage_cluster_tests::lab::browser::{Libraries, browse, until_said};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::fixture::Fixture;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::peer::{Ffmpeg, publish};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports};
-
-use crate::jobs::stage::{encoder, variants};
-use crate::product::site::Site;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder, publish};
+use selvage_cluster_tests::lab::playlists::variants;
+use selvage_cluster_tests::lab::{Cluster, PLAYER, ports};
 
 #[test]
 fn reserved_paths_and_paths_without_a_stream_show_no_player() {
@@ -38,34 +36,20 @@ fn reserved_paths_and_paths_without_a_stream_show_no_player() {
     }
 }
 
-#[test]
-fn a_mistake_in_the_own_words_is_refused_at_the_start() {
-    let words = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&words, r#"{"sv": {"soundon": "Slå på ljudet"}}"#).unwrap();
-    let config = Libraries::Absent.config(&format!("http.words = {:?}", words.path()));
-    let args = "dev --rtmp-port 0 --rtmps-port 0 --http-port 0 --admin-port 0 --edge-config";
-    let args = args.split(' ').chain(config.to_str());
-    let ended = Process::selvage("dev", args).wait(SOON);
-    assert!(!ended.status.success());
-    for part in ["http.words", "no word \"soundon\"", "soundOn"] {
-        assert!(ended.stderr.contains(part), "{}", ended.stderr);
-    }
-}
-
 mod needs_system {
     use super::*;
 
     #[test]
     fn the_page_follows_the_language_and_offers_qualities_without_the_libraries() {
         let rule = "[[renditions]]\nstreams = 'live/a'\nsuffixes = ['_low']\n";
-        let site = Site::start_with(1, 1, rule);
+        let site = Cluster::plan(1, 1).with(rule).start();
         let words = site.folder.path().join("words.json");
         let own = r#"{"sv": {"waiting": "<b>\"Snart\" =\"/</b>"}, "de": {"startsByItself": "Bis gleich!"}}"#;
         std::fs::write(&words, own).unwrap();
         let quota = "access = { open = true, allow = [{ may = ['play'], on = 'live/a' }, \
             { may = ['play'], on = 'live/rec', key = 'k', at_once = 1 }] }";
         let config = Libraries::Absent.config(&format!("http.words = {words:?}\n{quota}\n{rule}"));
-        let origins = [site.cluster.origins[0].addr];
+        let origins = [site.origins[0].addr];
         let bare = Node::edge(1, &origins, &["--config", config.to_str().unwrap()]);
         let script = r##"
             for (const [locale, query, ...texts] of [
@@ -104,14 +88,14 @@ mod needs_system {
         let mut pages = browse(&script);
         until_said(&mut pages, "translated");
         let output = |size, name| {
-            let url = site.cluster.url(0, "live", name);
+            let url = site.url(0, "live", name);
             format!("-s {size} -c:v libx264 -preset ultrafast -g 10 -pix_fmt yuv420p -f flv {url}")
         };
         let (high, low) = (output("320x180", "a"), output("160x90", "a_low"));
         let ladder = format!("-re -f lavfi -i testsrc=s=320x180:r=10 {high} {low}");
         let _publishers = [
             encoder(Ffmpeg::Legacy, &ladder),
-            publish(Fixture::H264, &site.cluster.url(0, "live", "rec")),
+            publish(Fixture::H264, &site.url(0, "live", "rec")),
         ];
         variants(bare.addr, "live/a", 2);
         pages.say("published");

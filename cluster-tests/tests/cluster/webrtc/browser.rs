@@ -7,12 +7,12 @@ use selvage_cluster_tests::lab::{PLAYER, Process, until_some};
 use serde_json::{Value, json};
 
 /// A page with the commands of `page.js`.
-struct Page {
+struct CommandPage {
     script: Process,
     asked: usize,
 }
 
-impl Page {
+impl CommandPage {
     fn open(edge: SocketAddr) -> Self {
         let script = format!(
             r#"const page = await browser.newPage();
@@ -87,10 +87,10 @@ mod needs_system {
     fn chromium_plays_the_defaults_of_obs_with_loss_by_tcp_through_three_edges_and_while_origins_are_killed()
      {
         let mut site = site(3, 3, "");
-        let mut page = Page::open(site.public(1));
+        let mut page = CommandPage::open(site.public(1));
         let _encoder = publish_by_rtmp(&like_obs(), site.public(0), "a");
         let (own, other) = (udp_of(site.public(1)), udp_of(site.public(2)));
-        let watch = |page: &mut Page, udp: SocketAddr, tcp: bool| {
+        let watch = |page: &mut CommandPage, udp: SocketAddr, tcp: bool| {
             page.ask(
                 "watch",
                 &json!({"path": "/live/a/whep", "udp": udp, "tcp": tcp}),
@@ -111,7 +111,7 @@ mod needs_system {
         assert_eq!(page.sees_in_order()["protocol"], "tcp");
 
         let location = watch(&mut page, other, false);
-        for origin in &mut site.cluster.origins {
+        for origin in &mut site.origins {
             page.sees_in_order();
             origin.process.kill();
             page.sees_in_order();
@@ -125,7 +125,7 @@ mod needs_system {
     fn chromium_plays_av1_and_vp9_without_a_conversion() {
         let site = site(1, 1, "[webrtc]\nconvert = 'none'\n");
         let _encoders = [(Fixture::Av1, "av1"), (Fixture::Vp9, "vp9")]
-            .map(|(fixture, name)| peer::publish(fixture, &site.cluster.url(0, "live", name)));
+            .map(|(fixture, name)| peer::publish(fixture, &site.url(0, "live", name)));
         let script = format!(
             r#"for (const name of ["av1", "vp9"]) {{
                 const page = await browser.newPage();
@@ -146,7 +146,7 @@ mod needs_system {
         let rule =
             "[[renditions]]\nstreams = 'live/a'\ntranscode = [{ height = 48, bitrate = '100k' }]\n";
         let site = site(1, 1, rule);
-        let mut page = Page::open(site.public(0));
+        let mut page = CommandPage::open(site.public(0));
         let _encoder = publish_by_rtmp(&noise(), site.public(0), "a");
         let weather = Weather::before(udp_of(site.public(0)), &Impairment::default(), 1);
         page.ask(
@@ -167,7 +167,7 @@ mod needs_system {
     #[test]
     fn what_chromium_publishes_plays_by_hls_at_another_edge() {
         let site = site(1, 2, "");
-        let mut page = Page::open(site.public(0));
+        let mut page = CommandPage::open(site.public(0));
         page.ask("publish", &json!({"path": "/live/a/whip"}));
         skew_in_hls(site.public(1), "a");
     }
@@ -196,7 +196,7 @@ mod needs_system {
     #[test]
     fn the_page_plays_a_stream_without_video_by_webrtc() {
         let site = site(1, 1, "");
-        let _encoder = peer::publish(Fixture::AudioOnly, &site.cluster.url(0, "live", "a"));
+        let _encoder = peer::publish(Fixture::AudioOnly, &site.url(0, "live", "a"));
         let script = format!(
             r#"const page = await browser.newPage();
             await page.goto("http://{}/live/a#webrtc");
@@ -300,8 +300,12 @@ mod needs_system {
                 site.public(0)
             ));
             until_said(&mut script, "live");
-            site.edges[0].until("/streams/live/camera", |it| it["video"].is_object());
-            site.edges[0].until("/clients", |it| it["clients"][0]["protocol"] == protocol);
+            site.edges[0]
+                .api()
+                .until("/streams/live/camera", |it| it["video"].is_object());
+            site.edges[0]
+                .api()
+                .until("/clients", |it| it["clients"][0]["protocol"] == protocol);
         }
     }
 }
@@ -312,7 +316,7 @@ mod timed {
     #[test]
     fn hls_has_both_tracks_of_chromium_within_50_ms_of_each_other() {
         let site = crate::webrtc::site(1, 2, "");
-        let mut page = Page::open(site.public(0));
+        let mut page = CommandPage::open(site.public(0));
         page.ask("publish", &json!({"path": "/live/a/whip"}));
         let skew = crate::webrtc::publishing::skew_in_hls(site.public(1), "a");
         println!("Chromium: {skew:.0} ms");

@@ -10,11 +10,10 @@ mod timed {
     use selvage_cluster_tests::lab::browser::browse;
     use selvage_cluster_tests::lab::fixture::cached;
     use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-    use selvage_cluster_tests::lab::peer::Ffmpeg;
+    use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
     use selvage_cluster_tests::lab::weather::Weather;
     use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until};
 
-    use crate::jobs::stage::encoder;
     use crate::webrtc::playing::udp_of;
     use crate::webrtc::publishing::python;
     use crate::webrtc::site;
@@ -129,14 +128,11 @@ mod timed {
 
     /// Publishes to both servers in turn. `publish` gets the line, the stream and the server.
     fn compare(is_srt: bool, publish: impl Fn(SocketAddr, &str, Server) -> Process) {
-        let mut site = site(1, 1, "");
+        let site = site(1, 1, "");
         let edge = site.public(0);
-        let udp = if is_srt {
-            site.cluster.srt(0)
-        } else {
-            udp_of(edge)
-        };
-        let is_live = |stream: &str| site.edges[0].ask(&format!("GET /streams/{stream}")).0 == 200;
+        let udp = if is_srt { site.srt(0) } else { udp_of(edge) };
+        let is_live =
+            |stream: &str| site.edges[0].api().ask(&format!("GET /streams/{stream}")).0 == 200;
         let own = published(
             &lines(udp),
             |line, stream| publish(line, stream, Server::Selvage(edge)),
@@ -198,9 +194,10 @@ mod timed {
             encoder(Ffmpeg::Modern, &line).wait(PLAYER).well("ffmpeg");
         });
         let mut site = site(1, 1, "");
-        let node = &mut site.cluster.edges[0];
+        let node = &mut site.edges[0];
         let lines = lines(node.process.listening(&node.id, "rtmfp"));
-        let is_live = |stream: &str| site.edges[0].ask(&format!("GET /streams/{stream}")).0 == 200;
+        let is_live =
+            |stream: &str| site.edges[0].api().ask(&format!("GET /streams/{stream}")).0 == 200;
         let publish = |line, stream: &str| {
             Process::selvage(
                 "publisher",
@@ -243,10 +240,10 @@ mod timed {
     #[test]
     fn whep_delivers_every_frame_at_40_ms_and_never_fewer_than_mediamtx() {
         source();
-        let mut site = site(1, 1, "");
-        let (edge, srt) = (site.public(0), site.cluster.srt(0));
+        let site = site(1, 1, "");
+        let (edge, srt) = (site.public(0), site.srt(0));
         let own = watched(srt, edge, udp_of(edge), || {
-            site.edges[0].ask("GET /streams/live/a").1["video"].is_object()
+            site.edges[0].api().ask("GET /streams/live/a").1["video"].is_object()
         });
         let peer = MediaMtx::start();
         let other = watched(peer.srt, peer.webrtc, peer.ice, || {

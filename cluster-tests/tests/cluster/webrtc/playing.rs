@@ -6,15 +6,14 @@ use std::process::Command;
 use model::Kind;
 use rustix::process::{Pid, Signal};
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, ports, until};
 use selvage_cluster_tests::target::target_dir;
 
 use super::caller::{post, until_answered};
 use super::{like_obs, publish_by_rtmp, site};
-use crate::jobs::stage::encoder;
-use crate::product::site::len;
 
 /// Where an edge takes datagrams.
 pub(super) fn udp_of(edge: SocketAddr) -> SocketAddr {
@@ -48,9 +47,13 @@ fn viewers_at_two_edges_share_one_conversion_of_each_track_and_count_once() {
     }
     let kept = viewers.map(super::caller::Caller::keep);
     assert_eq!(site.children().len(), 2, "{:#?}", site.children());
-    site.edges[0].until("/streams/live/a", |it| it["viewers"] == 2);
-    site.edges[0].until("/streams", |it| len(&it["streams"]) == 1);
-    site.edges[0].until("/clients?stream=live/a", |it| {
+    site.edges[0]
+        .api()
+        .until("/streams/live/a", |it| it["viewers"] == 2);
+    site.edges[0]
+        .api()
+        .until("/streams", |it| len(&it["streams"]) == 1);
+    site.edges[0].api().until("/clients?stream=live/a", |it| {
         let clients = it["clients"].as_array().unwrap();
         clients
             .iter()
@@ -73,7 +76,11 @@ fn offer_packets_and_delete_may_reach_three_edges() {
         let mut client = answered.connect_to(udp);
         match path.ends_with("whep") {
             true => client.until_more(25, 50),
-            false => drop(site.edges[2].until("/streams/live/b", |it| it["edge"] == "edge-1")),
+            false => drop(
+                site.edges[2]
+                    .api()
+                    .until("/streams/live/b", |it| it["edge"] == "edge-1"),
+            ),
         }
         let (name, _) = location.split_at(location.len() - 10);
         assert_eq!(delete(site.public(2), &format!("{name}0123456789")), 404);
@@ -96,14 +103,15 @@ fn a_viewer_stays_when_the_encoder_returns_at_another_edge() {
 
 #[test]
 fn a_draining_edge_refuses_offers_and_then_closes_its_sessions() {
-    let mut plan = crate::product::site::Plan::of(1, 2).with(&crate::jobs::stage::with_ffmpeg());
-    plan.edge_keys = "drain_grace = '8s'\n".to_owned();
-    let mut site = plan.start();
-    let _encoder = peer::publish(Fixture::AudioOnly, &site.cluster.url(0, "live", "a"));
+    let mut site = Cluster::plan(1, 2)
+        .with(&selvage_cluster_tests::lab::jobs::with_ffmpeg())
+        .edge_keys("drain_grace = '8s'\n")
+        .start();
+    let _encoder = peer::publish(Fixture::AudioOnly, &site.url(0, "live", "a"));
     let mut viewer = until_answered(site.public(1), "/live/a/whep").connect();
     viewer.until_more(0, 50);
     let viewer = viewer.keep();
-    site.cluster.edges[1].process.terminate();
+    site.edges[1].process.terminate();
     until("offers are refused", SOON, || {
         post(site.public(1), "/live/a/whep", &[]).is_err()
     });
@@ -143,7 +151,7 @@ fn mediamtx_pulls_by_whep() {
 
 #[test]
 fn a_webhook_is_asked_once_and_told_once_about_a_session_that_moves() {
-    let (url, forms) = crate::access::stage::webhook();
+    let (url, forms) = selvage_cluster_tests::lab::access::webhook();
     let ask = format!("url = '{url}'\ndone_url = '{url}'\nstyle = 'nginx-rtmp'\ntimeout = '60s'");
     let site = site(1, 2, &format!("[access.ask]\n{ask}\nabout = ['publish']\n"));
     let probe = post(site.public(1), "/live/probe/whip?pass=right", &[]).unwrap();
@@ -157,7 +165,9 @@ fn a_webhook_is_asked_once_and_told_once_about_a_session_that_moves() {
         own.map(|it| it.contains("call=publish_done"))
             .collect::<Vec<_>>()
     };
-    site.edges[0].until("/streams/live/a", |it| it["edge"] == "edge-1");
+    site.edges[0]
+        .api()
+        .until("/streams/live/a", |it| it["edge"] == "edge-1");
     assert_eq!(calls(), [false]);
     drop(publisher);
     until("the end is told", SOON, || calls() == [false, true]);
@@ -166,10 +176,7 @@ fn a_webhook_is_asked_once_and_told_once_about_a_session_that_moves() {
 #[test]
 fn opus_with_six_channels_is_converted_and_a_killed_conversion_leaves_no_problem() {
     let site = site(1, 1, "");
-    let output = format!(
-        "-ac 6 -c:a libopus -f flv {}",
-        site.cluster.url(0, "live", "a")
-    );
+    let output = format!("-ac 6 -c:a libopus -f flv {}", site.url(0, "live", "a"));
     let _encoder = encoder(
         Ffmpeg::Modern,
         &format!("-re -f lavfi -i sine=r=48000 {output}"),
@@ -180,7 +187,9 @@ fn opus_with_six_channels_is_converted_and_a_killed_conversion_leaves_no_problem
     rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     viewer.until_more(0, 250);
     let _viewer = viewer.keep();
-    site.edges[0].until("/problems", |it| !it.to_string().contains("webrtc.opus"));
+    site.edges[0]
+        .api()
+        .until("/problems", |it| !it.to_string().contains("webrtc.opus"));
 }
 
 #[test]
@@ -207,7 +216,7 @@ fn hung_conversions_are_reported_and_continue_at_the_live_point() {
     for pid in site.children().into_keys() {
         rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::STOP).unwrap();
     }
-    let edge = &site.cluster.edges[0].process;
+    let edge = &site.edges[0].process;
     for rule in ["webrtc.h264", "webrtc.opus"] {
         let is_problem = |line: &str| line.contains("problem begins") && line.contains(rule);
         viewer.until("the hang is a problem", |_| {
@@ -232,7 +241,7 @@ fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
     );
     let output = format!(
         "-c:v libx264 -bf 0 -g 25 -f flv {}",
-        site.cluster.url(0, "live", "a")
+        site.url(0, "live", "a")
     );
     let mut first = encoder(
         Ffmpeg::Legacy,
@@ -243,7 +252,7 @@ fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
     first.kill();
     let _second = publish_by_rtmp(&with_b_frames, site.public(0), "a");
     viewer.until("the session ends", |it| it.is_closed);
-    site.edges[0].until("/problems", |it| {
+    site.edges[0].api().until("/problems", |it| {
         ["bframes=0", "to Opus"]
             .iter()
             .all(|cause| it.to_string().contains(cause))

@@ -7,14 +7,14 @@ use std::time::Instant;
 
 use selvage_cluster_tests::lab::fixture::cached;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
+use selvage_cluster_tests::lab::playlists::segments;
 use selvage_cluster_tests::lab::{PLAYER, Process, http, until, until_ok};
 use selvage_cluster_tests::target::target_dir;
 
 use super::caller::until_answered;
 use super::playing::delete;
 use super::site;
-use crate::jobs::stage::{encoder, segments};
 
 const CLIENTS: [&str; 3] = ["ffmpeg", "aiortc", "datachannel"];
 
@@ -118,7 +118,7 @@ fn publisher_and_viewer_keep_their_sessions_while_each_origin_is_killed() {
     let mut site = site(3, 2, "");
     let _publisher = publish("ffmpeg", site.public(0));
     let mut viewer = until_answered(site.public(1), "/live/ffmpeg/whep").connect();
-    for origin in &mut site.cluster.origins {
+    for origin in &mut site.origins {
         viewer.until_more(25, 25);
         origin.process.kill();
         viewer.until_more(150, 150);
@@ -130,7 +130,9 @@ fn publisher_and_viewer_keep_their_sessions_while_each_origin_is_killed() {
 #[test]
 fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_backup_takes_over() {
     let site = site(1, 2, "");
-    let channel = site.edges[0].must(r#"POST /channels {"name":"a","record":true}"#);
+    let channel = site.edges[0]
+        .api()
+        .must(r#"POST /channels {"name":"a","record":true}"#);
     let key = channel["key"].as_str().unwrap();
     let publish = |edge: usize, query: &str| {
         let output = format!("-c copy -f whip -handshake_timeout 60000 -authorization {key}");
@@ -154,13 +156,15 @@ fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_back
     viewer.until_more(100, 100);
     main.kill();
     let viewer = viewer.keep();
-    site.edges[0].until("/streams/live/a", |it| it["source"] == "backup");
+    site.edges[0]
+        .api()
+        .until("/streams/live/a", |it| it["source"] == "backup");
     until_ok(PLAYER, || {
         let (_, list) = http::get(site.public(0), "/recordings/live/a/index.m3u8").unwrap();
         list.contains("#EXTINF").then_some(()).ok_or(list)
     });
     assert!(!viewer.is_closed());
-    for edge in &site.cluster.edges {
+    for edge in &site.edges {
         assert!(!edge.process.stderr().contains(key));
     }
 }
@@ -168,7 +172,9 @@ fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_back
 #[test]
 fn a_publisher_is_told_the_name_that_its_key_gives_and_a_track_that_it_only_offers_is_a_problem() {
     let site = site(1, 1, "[problems]\nstall = '2s'\n");
-    let channel = site.edges[0].must(r#"POST /channels {"name":"main"}"#);
+    let channel = site.edges[0]
+        .api()
+        .must(r#"POST /channels {"name":"main"}"#);
     let path = format!("/live/other/whip?key={}", channel["key"].as_str().unwrap());
     let answered = until_answered(site.public(0), &path);
     assert_eq!(
@@ -179,7 +185,7 @@ fn a_publisher_is_told_the_name_that_its_key_gives_and_a_track_that_it_only_offe
     until("the missing video is a problem", PLAYER, || {
         publisher.step();
         publisher.send_audio(began.elapsed());
-        let problems = site.edges[0].must("GET /problems").to_string();
+        let problems = site.edges[0].api().must("GET /problems").to_string();
         problems.contains("has announced video, but sends none")
     });
 }

@@ -3,12 +3,11 @@
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::process::PLANTED;
-use selvage_cluster_tests::lab::{PLAYER, peer, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, peer, until_ok};
 use webrtc::Role;
 
 use super::caller::{offer, post, until_answered};
 use super::site;
-use crate::product::site::{Plan, Site};
 
 #[test]
 fn a_refusal_has_its_status_and_names_its_cause() {
@@ -66,7 +65,7 @@ fn a_refusal_has_its_status_and_names_its_cause() {
             "{line}"
         );
     }
-    let _encoder = peer::publish(Fixture::AudioOnly, &site.cluster.url(0, "live", "a"));
+    let _encoder = peer::publish(Fixture::AudioOnly, &site.url(0, "live", "a"));
     let _first = until_answered(edge, "/live/a/whep").connect().keep();
     let why = post(edge, "/live/a/whep", &[]).err().unwrap().to_string();
     assert!(
@@ -77,8 +76,10 @@ fn a_refusal_has_its_status_and_names_its_cause() {
 
 #[test]
 fn without_ffmpeg_a_viewer_is_told_the_setting_of_the_encoder() {
-    let site = Site::start_with(1, 1, "[jobs]\nffmpeg = '/absent'\n");
-    let _encoder = peer::publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let site = Cluster::plan(1, 1)
+        .with("[jobs]\nffmpeg = '/absent'\n")
+        .start();
+    let _encoder = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     until_ok(PLAYER, || {
         let refused = post(site.public(0), "/live/a/whep", &[]).err();
         let why = refused.map(|it| it.to_string()).unwrap_or_default();
@@ -104,15 +105,15 @@ fn a_key_that_names_no_stream_does_not_become_its_name() {
 
 #[test]
 fn an_encoder_that_gives_up_at_once_reveals_a_wrong_address_and_is_not_lost() {
-    let mut plan = Plan::of(1, 1);
-    plan.edge_keys = "http.public_url = 'http://localhost/tv/'\n".to_owned();
-    let site = plan.start();
+    let site = Cluster::plan(1, 1)
+        .edge_keys("http.public_url = 'http://localhost/tv/'\n")
+        .start();
     let location = post(site.public(0), "/live/a/whip", &[])
         .unwrap()
         .location();
     assert!(location.starts_with("/tv/"), "{location}");
     assert_eq!(super::playing::delete(site.public(0), &location), 200);
-    let found = site.edges[0].until("/problems", |it| {
+    let found = site.edges[0].api().until("/problems", |it| {
         it.to_string().contains("webrtc_unreachable")
     });
     assert!(!found.to_string().contains("publisher_lost"), "{found}");

@@ -11,7 +11,7 @@ use selvage_cluster_tests::lab::raw::{Raw, dial};
 use selvage_cluster_tests::lab::{SOON, bridge};
 use webrtc::Role;
 
-use super::site::{FILMS, Site};
+use super::server::{CappedServer, FILMS};
 use crate::access::matrix::routes::{Carrier, Route};
 use crate::srt::caller::Ringing;
 use crate::webrtc::caller::offer;
@@ -53,7 +53,7 @@ pub(super) struct Flood {
 }
 
 /// A new route does not compile without a row here.
-fn row(route: Route, site: &Site) -> Ask {
+fn row(route: Route, site: &CappedServer) -> Ask {
     let get = |path: fn(usize) -> String| Ask::Http("GET", Box::new(path));
     let of_list = |paths: Vec<String>| {
         Ask::Http(
@@ -168,7 +168,13 @@ impl Flood {
 
     /// Opens `count` connections of HTTP/2 or RTMP, and 32 times as many of HTTP/1.1 or SRT, from these addresses in turn. Tunnels,
     /// TLS and RTMFP come from 127.0.0.1. A connection that the server refuses is no failure.
-    pub(super) fn ask(&mut self, route: Route, site: &Site, addresses: &[Ipv4Addr], count: usize) {
+    pub(super) fn ask(
+        &mut self,
+        route: Route,
+        site: &CappedServer,
+        addresses: &[Ipv4Addr],
+        count: usize,
+    ) {
         let (ask, before, refusals) = (row(route, site), self.asked, site.refusals());
         let mut turn = addresses
             .iter()

@@ -11,13 +11,14 @@ use client::{
     PublishMode, Publisher, Scheme, SharedObject, SharedObjectEvents, SyncCode, Target,
 };
 use model::ObjectKind;
+use selvage_cluster_tests::lab::access::python;
 use selvage_cluster_tests::lab::bridge::{self, WebSocket};
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::raw::dial;
 use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
 use tokio::runtime::Runtime;
 
-use crate::access::stage::{Edge, Stage, python};
+use crate::access::media_cluster::{Edge, MediaCluster};
 use crate::srt::caller::{Caller, Kept};
 use crate::webrtc::caller as webrtc;
 
@@ -180,7 +181,7 @@ impl Route {
     /// The client is refused, with what it was told.
     pub(crate) fn open(
         self,
-        stage: &Stage,
+        setup: &MediaCluster,
         edge: &Edge,
         visitor: &Visitor,
     ) -> Result<Session, String> {
@@ -212,8 +213,8 @@ impl Route {
                 opened.and_then(|mut socket| socket.receive().map(|_| Session::WebSocket(socket)))
             }
             Self::HlsPlaylist => fetch("/live/a/index.m3u8"),
-            Self::HlsSegment => fetch(&stage.newest("/live/a/live.m3u8")),
-            Self::HlsPart => fetch(&stage.newest("/live/a/low.m3u8")),
+            Self::HlsSegment => fetch(&setup.newest("/live/a/live.m3u8")),
+            Self::HlsPart => fetch(&setup.newest("/live/a/low.m3u8")),
             Self::HlsVariant => fetch("/live/a/@v0.video/low.m3u8"),
             Self::Thumbnail => fetch("/selvage/pictures/live/a"),
             Self::ConsoleData => get("/selvage/cluster").and_then(|json| {
@@ -231,7 +232,7 @@ impl Route {
                 .and_then(|response| has_open_chat(response.into_success()?)),
             Self::ChannelPoster => fetch("/selvage/poster/live/a"),
             Self::RecordingPlaylist => fetch("/recordings/live/rec/index.m3u8"),
-            Self::RecordingSegment => fetch(&stage.newest("/recordings/live/rec/index.m3u8")),
+            Self::RecordingSegment => fetch(&setup.newest("/recordings/live/rec/index.m3u8")),
             Self::RecordingFile => fetch("/recordings/live/rec.flv"),
             Self::RecordingSessions => fetch("/recordings/live/rec/sessions.json"),
             Self::VodFile => fetch("/recordings/vod/film.flv"),

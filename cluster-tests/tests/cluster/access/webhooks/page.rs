@@ -1,23 +1,23 @@
 //! The viewers' page knows what is on air, and the webhook still sees one viewer.
 
+use selvage_cluster_tests::lab::Cluster;
 use selvage_cluster_tests::lab::http::Request;
 
 use super::*;
-use crate::product::site::Site;
 
 const ALLOW: Response = Response::Now("200 OK", "", r#"{"allow": true}"#);
 
-fn site_asking(back_end: &BackEnd, tables: &str) -> Site {
+fn site_asking(back_end: &BackEnd, tables: &str) -> Cluster {
     let url = format!("http://{}/ask", back_end.addr);
     let ask = format!("{tables}\n[access.ask]\nurl = '{url}'\nabout = ['play']\ntimeout = '60s'\n");
-    Site::start_with(1, 1, &ask)
+    Cluster::plan(1, 1).with(&ask).start()
 }
 
 #[test]
 fn only_a_client_with_the_link_of_a_present_player_is_told_without_the_webhook() {
     let back_end = BackEnd::start(|_| ALLOW);
     let site = site_asking(&back_end, "");
-    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let _encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
     let status = |path: &str, authorization: &[&str]| {
         let request = Request::new("GET", &format!("/selvage/status/{path}"));
         let request = request.headers(&[&["Selvage-Beside-Player: 1"], authorization].concat());
@@ -49,7 +49,7 @@ fn an_hls_viewer_who_rewinds_stays_one_viewer_but_one_session_opens_no_other() {
         false => ALLOW,
     });
     let site = site_asking(&back_end, "");
-    let _encoder = publish(Fixture::H264, &site.cluster.url(0, "live", "a"));
+    let _encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
     let status = |path| get(site.public(0), path).unwrap().0;
     for path in [
         "/live/a/live.m3u8?seat=7",
@@ -70,9 +70,9 @@ fn an_hls_viewer_who_rewinds_stays_one_viewer_but_one_session_opens_no_other() {
 
 mod needs_system {
     use selvage_cluster_tests::lab::browser::{browse, until_said};
+    use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 
     use super::*;
-    use crate::jobs::stage::with_ffmpeg;
 
     const SCRIPT: &str = r##"
         const protocols = ["flv", "ws", "hls"];
@@ -100,7 +100,7 @@ mod needs_system {
         let site = site_asking(&back_end, &with_ffmpeg());
         site.cli("fallback add live/a --name slate")
             .well("fallback add");
-        let url = site.cluster.url(0, "live", "a");
+        let url = site.url(0, "live", "a");
         let mut first = publish(Fixture::H264, &url);
         let page = Value::from(format!("http://{}/live/a", site.public(0)));
         let mut parents = browse(&format!("const PAGE = {page};{SCRIPT}"));

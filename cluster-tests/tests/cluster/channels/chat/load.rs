@@ -41,7 +41,7 @@ fn vote_twice_while_the_leader_is_killed() -> Duration {
         until("a third has voted", PLAYER, || {
             counted.load(Ordering::Relaxed) > MEMBERS / 3
         });
-        let mut origins = show.site.cluster.origins.iter_mut();
+        let mut origins = show.site.origins.iter_mut();
         origins.find(|it| leader == it.id).unwrap().process.kill();
     });
     let took = began.elapsed();

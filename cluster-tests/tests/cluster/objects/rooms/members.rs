@@ -1,7 +1,8 @@
 //! What members and visitors of a room cannot do to the others.
 
+use selvage_cluster_tests::lab::Cluster;
+
 use super::*;
-use crate::product::site::Plan;
 
 /// A cluster whose edges verify tokens for the actions in `about`.
 fn with_tokens(edges: usize, about: &str, rules: &str) -> (Cluster, impl Sized + use<>) {
@@ -57,8 +58,8 @@ fn an_operator_bans_one_member_at_all_edges() {
     std::fs::write(&secret, SIGNING_SECRET).unwrap();
     let path = secret.path().display();
     let rules = format!("[access.tokens]\nabout = ['write']\nkey_file = '{path}'\n");
-    let site = Plan::of(1, 2).with(&rules).start();
-    let (api, addr) = (&site.edges[0], site.public(1));
+    let site = Cluster::plan(1, 2).with(&rules).start();
+    let (api, addr) = (&site.edges[0].api(), site.public(1));
     let join = |name: &str| member(addr, &format!(r#"{{"on": "show", "sub": "{name}"}}"#));
     let (mut amy, mut bob) = (join("club/amy"), join("bob"));
     assert_eq!(amy.increment("n", 1), Ok(number(1)));

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use rtmp::MessageKind;
 use selvage_cluster_tests::lab::{Cluster, SOON, until_async};
 
-use super::{Stage, number_of};
+use super::{Workload, number_of};
 
 /// Another cluster, which is not restarted, with one viewer.
 pub(super) struct Destination {
@@ -31,9 +31,9 @@ impl Destination {
         format!("[[push]]\nname = 'out'\nstreams = 'live/s0'\nurl = '{url}'\n")
     }
 
-    pub(super) fn watch(&self, stage: &Arc<Stage>) {
+    pub(super) fn watch(&self, workload: &Arc<Workload>) {
         let target: Target = self.cluster.url(0, "live", "pushed").parse().unwrap();
-        let (stage, seen) = (Arc::clone(stage), Arc::clone(&self.seen));
+        let (workload, seen) = (Arc::clone(workload), Arc::clone(&self.seen));
         tokio::spawn(async move {
             let mut player = Player::open(&target, &Options::player()).await.unwrap();
             while let Ok(item) = player.next().await {
@@ -41,7 +41,7 @@ impl Destination {
                     && arrival.message.kind == MessageKind::Video
                     && arrival.message.payload.get(1) == Some(&1)
                 {
-                    let phase = stage.phase.load(Ordering::Relaxed);
+                    let phase = workload.phase.load(Ordering::Relaxed);
                     let number = number_of(&arrival.message.payload);
                     seen.lock().push((number, phase));
                 }

@@ -3,11 +3,10 @@
 mod needs_system {
     use selvage_cluster_tests::lab::pebble::Pebble;
     use selvage_cluster_tests::lab::valve::{Flow, Valve};
-    use selvage_cluster_tests::lab::{PLAYER, http, ports, until_ok};
+    use selvage_cluster_tests::lab::{PLAYER, Server, http, ports, until_ok};
 
     use crate::problems::scene::QUICK;
     use crate::product::domain::{DOMAIN, curl};
-    use crate::product::serve::Server;
 
     /// Waits until the API, the metric and the log have the problem with this cause, or until it has ended.
     #[track_caller]
@@ -53,7 +52,7 @@ mod needs_system {
         let flags = pebble
             .flags(DOMAIN)
             .replace(&firewall.addr.to_string(), &plain.to_string());
-        let mut server = Server::start_with(folder.path(), &flags);
+        let mut server = Server::in_folder(folder.path()).flags(&flags).start();
         let https = server.process.listening("edge-0", "rtmps");
         assert!(server.process.stderr().contains("do not work yet"));
         assert!(

@@ -7,15 +7,14 @@ use rustix::process::{Pid, Signal, kill_process};
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::peer::{self, Ffmpeg};
+use selvage_cluster_tests::lab::jobs::with;
+use selvage_cluster_tests::lab::peer::{self, Ffmpeg, encoder};
 use selvage_cluster_tests::lab::process::PLANTED;
 use selvage_cluster_tests::lab::rtsp::{RtspCamera, Script};
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, http, ports, until_ok};
 
-use crate::jobs::stage::{encoder, with};
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::Plan;
 
 fn rule(kind: &str, name: &str, stream: &str, url: &str) -> String {
     format!("[[{kind}]]\nname = '{name}'\nstreams = 'live/{stream}'\nurl = '{url}'\n")
@@ -42,7 +41,10 @@ pub(super) fn pushes(timeouts: Timeouts) {
             &format!("rtmp://{}/live/{name}?key={PLANTED}", valve.addr),
         )
     });
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules.collect::<String>()));
+    let mut scene = Scene::start(
+        timeouts,
+        Cluster::plan(1, 1).with(&rules.collect::<String>()),
+    );
     let _camera = Camera::with_bitrate(scene.site.public(0), "a", 1_000_000);
     for (name, ..) in failures {
         scene.site.until_running(name);
@@ -95,7 +97,7 @@ pub(super) fn pulls(timeouts: Timeouts) {
     let (_behind_valve, valve) = (Camera::start(source, "dead"), Valve::before(source));
     let pull = |name: &str, addr| rule("pull", name, name, &format!("rtmp://{addr}/live/{name}"));
     let rules = failures.map(|(name, ..)| pull(name, source)).concat() + &pull("dead", valve.addr);
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).with(&rules));
     for name in failures.map(|it| it.0).into_iter().chain(["dead"]) {
         scene.api.until(&format!("/streams/live/{name}"), |it| {
             it["seconds"].as_u64() >= Some(2)
@@ -153,7 +155,7 @@ pub(super) fn audio(timeouts: Timeouts) {
     )
     .unwrap();
     let rules = format!("[jobs]\nffmpeg = {script:?}\nhosts = ['{}']\n", camera.addr);
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).with(&rules));
     let add = format!("pull add live/door rtsp://{}/door --name door", camera.addr);
     scene.site.cli(&add).well("pull add");
     scene.fail();
@@ -165,25 +167,28 @@ pub(super) fn audio(timeouts: Timeouts) {
 }
 
 pub(super) fn workers(timeouts: Timeouts) {
-    let (other, mut scene) = (Cluster::start(1, 1), Scene::start(timeouts, Plan::of(1, 1)));
+    let (other, mut scene) = (
+        Cluster::start(1, 1),
+        Scene::start(timeouts, Cluster::plan(1, 1)),
+    );
     let _camera = Camera::start(other.edges[0].addr, "a");
     let first = format!("rtmp://{}/live/a", ports::free(1)[0]);
     let fallback = format!("fallback = ['{}']", other.url(0, "live", "a"));
     let settings =
         Settings::new(&(scene.keys.clone() + &rule("pull", "camera", "a", &first) + &fallback));
-    let worker = Node::lasting_edge(1, &[scene.site.cluster.origins[0].addr], &settings.args());
-    scene.site.cluster.edges.push(worker);
+    let worker = Node::lasting_edge(1, &[scene.site.origins[0].addr], &settings.args());
+    scene.site.edges.push(worker);
     scene.fail();
     scene.begins("on_fallback job camera", "first URL has failed");
     scene.forget();
 
     scene.fail();
-    scene.site.cluster.edges[1].process.terminate();
+    scene.site.edges[1].process.terminate();
     scene.begins(
         "no_worker job camera",
         "edge-1 was the last edge with its rule",
     );
-    scene.site.cluster.edges[1].restart();
+    scene.site.edges[1].restart();
     scene.all_end();
 }
 
@@ -198,7 +203,7 @@ pub(super) fn srt(timeouts: Timeouts) {
     );
     let mut scene = Scene::start(
         timeouts,
-        Plan::of(1, 1).with(&(with(Ffmpeg::Modern) + &rules)),
+        Cluster::plan(1, 1).with(&(with(Ffmpeg::Modern) + &rules)),
     );
     let call = |passphrase: &str| {
         let file = Fixture::H264.path();
@@ -241,8 +246,8 @@ pub(super) fn transcodes(timeouts: Timeouts) {
         "[jobs]\nffmpeg = {script:?}\n[[renditions]]\nname = 'small'\nstreams = 'live/a'\n\
          transcode = [{{ height = 36, bitrate = '30k' }}]\n"
     );
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
-    let _encoder = peer::publish(Fixture::H264, &scene.site.cluster.url(0, "live", "a"));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).with(&rules));
+    let _encoder = peer::publish(Fixture::H264, &scene.site.url(0, "live", "a"));
     scene.api.until("/streams/live/a", |_| true);
     scene.fail();
     scene.begins("no_worker job small", "Permission denied");
@@ -289,7 +294,7 @@ fn a_push_of_a_few_kilobits_notices_a_destination_that_reads_nothing() {
         "a",
         &format!("rtmp://{}/live/a", valve.addr),
     );
-    let scene = Scene::start(Timeouts::Quick, Plan::of(1, 1).with(&rule));
+    let scene = Scene::start(Timeouts::Quick, Cluster::plan(1, 1).with(&rule));
     let _camera = Camera::with_bitrate(scene.site.public(0), "a", 48_000);
     scene.site.until_running("radio");
     valve.set(Flow::Blocked);

@@ -7,64 +7,58 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::collector::Collector;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{http, ports};
+use selvage_cluster_tests::lab::{Cluster, http, ports};
 
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::Plan;
 
 pub(super) fn origins(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(3, 1));
+    let mut scene = Scene::start(timeouts, Cluster::plan(3, 1));
     let _camera = Camera::start(scene.site.public(0), "a");
     let leader = scene.site.leader();
     let [first, second] = [1, 2].map(|step| (leader + step) % 3);
     scene.fail();
-    scene.site.cluster.origins[leader].process.kill();
+    scene.site.origins[leader].process.kill();
     scene.begins(
         &format!("node_silent node origin-{leader}"),
         "does not answer",
     );
-    scene.site.cluster.origins[leader].start_again();
+    scene.site.origins[leader].start_again();
     scene.all_end();
 
-    scene.api = scene.site.origins[second].clone();
+    scene.api = scene.site.origins[second].api();
     scene.fail();
-    scene.site.cluster.origins[first].process.freeze();
+    scene.site.origins[first].process.freeze();
     scene.begins(
         &format!("node_silent node origin-{first}"),
         "does not answer",
     );
-    scene.site.cluster.origins[first].process.thaw();
+    scene.site.origins[first].process.thaw();
     scene.all_end();
 
     scene.fail();
     for origin in [leader, first] {
-        scene.site.cluster.origins[origin].process.kill();
+        scene.site.origins[origin].process.kill();
     }
     scene.begins(&format!("no_majority node origin-{second}"), "no leader");
-    scene.site.cluster.origins[first].start_again();
+    scene.site.origins[first].start_again();
     scene.all_end();
 
-    scene.api = scene.site.edges[0].clone();
+    scene.api = scene.site.edges[0].api();
     scene.fail();
     for origin in [first, second] {
-        scene.site.cluster.origins[origin].process.kill();
+        scene.site.origins[origin].process.kill();
     }
     scene.begins("no_origin node edge-0", "not ready");
     scene.begins("not_forwarded stream live/a", "No origin takes the frames");
     assert_eq!(scene.api.must("GET /problems")["unreported"][0], "origins");
-    scene
-        .site
-        .cluster
-        .origins
-        .iter_mut()
-        .for_each(Node::start_again);
+    scene.site.origins.iter_mut().for_each(Node::start_again);
     scene.all_end();
 }
 
 pub(super) fn edges(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 3));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 3));
     let _camera = Camera::start(scene.site.public(0), "a");
-    let origins = [scene.site.cluster.origins[0].addr];
+    let origins = [scene.site.origins[0].addr];
     let start = |number, clock_offset| {
         let launch = Launch {
             clock_offset,
@@ -78,15 +72,15 @@ pub(super) fn edges(timeouts: Timeouts) {
     scene.api.until("/problems", |it| it["status"] == "ok");
     let mut early = start(3, 60);
     scene.fail();
-    scene.site.cluster.edges[0].process.kill();
-    scene.site.cluster.edges[1].process.freeze();
+    scene.site.edges[0].process.kill();
+    scene.site.edges[1].process.freeze();
     scene.begins("node_silent node edge-0", "stopped reporting");
     scene.begins("node_silent node edge-1", "stopped reporting");
     scene.begins("publisher_lost stream live/a", "edge is lost");
     scene.begins("clock_skew node edge-3", "s ahead of the origins' clocks");
 
-    scene.site.cluster.edges[1].process.thaw();
-    scene.site.cluster.edges[0] = start(0, 0);
+    scene.site.edges[1].process.thaw();
+    scene.site.edges[0] = start(0, 0);
     early.process.kill();
     early.start_again_as(&Launch::default());
     let _camera = Camera::start(scene.site.public(2), "a");
@@ -94,8 +88,8 @@ pub(super) fn edges(timeouts: Timeouts) {
 }
 
 pub(super) fn unset_clock(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
-    let origin = &mut scene.site.cluster.origins[0];
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1));
+    let origin = &mut scene.site.origins[0];
     origin.process.kill();
     origin.start_again_as(&Launch {
         clock_offset: 90 - node::clock::since_1970().as_secs().cast_signed(),
@@ -104,7 +98,7 @@ pub(super) fn unset_clock(timeouts: Timeouts) {
     scene.fail();
     scene.begins("clock_unset node origin-0", "1970-01-01");
     // A test can correct the clock only by a restart, after which no log has the end of the problem.
-    let origin = &mut scene.site.cluster.origins[0];
+    let origin = &mut scene.site.origins[0];
     origin.process.kill();
     origin.start_again_as(&Launch::default());
     scene.api.until("/problems", |it| it["status"] == "ok");
@@ -133,13 +127,7 @@ pub(super) fn certificates(timeouts: Timeouts) {
         "listen.rtmps = '{}'\ntls.cert = {file:?}\ntls.key = {file:?}\n",
         ports::any()
     );
-    let mut scene = Scene::start(
-        timeouts,
-        Plan {
-            edge_keys,
-            ..Plan::of(1, 1)
-        },
-    );
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).edge_keys(&edge_keys));
     scene.begins("certificate_invalid node edge-0", "expired on");
     renew(3);
     scene.fail();
@@ -162,7 +150,7 @@ pub(super) fn authorization(timeouts: Timeouts) {
         "[access.ask]\nabout = ['play']\nstyle = 'nginx-rtmp'\nmethod = 'get'\nurl = 'http://{}/livez'\n",
         valve.addr
     );
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&ask));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).with(&ask));
     let edge = scene.site.public(0);
     let play = || http::get(edge, "/recordings/live/a.flv").unwrap().0;
     valve.set(Flow::Closed);
@@ -178,10 +166,8 @@ pub(super) fn collector(timeouts: Timeouts) {
     let collector = Collector::start();
     let addr = collector.endpoint().trim_start_matches("http://");
     let valve = Valve::before(addr.parse().unwrap());
-    let plan = Plan {
-        edge_keys: format!("trace.endpoint = 'http://{}'\n", valve.addr),
-        ..Plan::of(1, 1)
-    };
+    let plan =
+        Cluster::plan(1, 1).edge_keys(&format!("trace.endpoint = 'http://{}'\n", valve.addr));
     let mut scene = Scene::with_jaeger(timeouts, plan, None);
     valve.set(Flow::Closed);
     scene.fail();

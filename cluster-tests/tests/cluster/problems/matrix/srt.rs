@@ -4,19 +4,19 @@ use std::time::Duration;
 
 use netlab::Impairment;
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::Cluster;
+use selvage_cluster_tests::lab::peer::encoder;
 use selvage_cluster_tests::lab::weather::Weather;
 
-use crate::jobs::stage::encoder;
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::Plan;
 use crate::srt::{FFMPEG, publish};
 
 pub(super) fn publishers(timeouts: Timeouts) {
     let mut scene = Scene::start(
         timeouts,
-        Plan::of(1, 1).with("[jobs]\nffmpeg = '/absent'\n"),
+        Cluster::plan(1, 1).with("[jobs]\nffmpeg = '/absent'\n"),
     );
-    let (edge, clear) = (scene.site.cluster.srt(0), Impairment::default());
+    let (edge, clear) = (scene.site.srt(0), Impairment::default());
     let url = |edge, name| {
         format!("srt://{edge}?latency=600000&connect_timeout=30000&streamid=live/{name}")
     };
@@ -65,9 +65,9 @@ pub(super) fn publishers(timeouts: Timeouts) {
 pub(super) fn unplayable(timeouts: Timeouts) {
     let mut scene = Scene::start(
         timeouts,
-        Plan::of(1, 1).with("[jobs]\nffmpeg = '/absent'\n"),
+        Cluster::plan(1, 1).with("[jobs]\nffmpeg = '/absent'\n"),
     );
-    let edge = scene.site.cluster.srt(0);
+    let edge = scene.site.srt(0);
     let streams = [
         ("dolby", "-c:a ac3", "first audio track to AAC"),
         (

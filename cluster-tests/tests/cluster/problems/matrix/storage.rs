@@ -6,17 +6,16 @@ use std::path::{Path, PathBuf};
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::feed::{tags, video_frames};
 use selvage_cluster_tests::lab::fixture::encoded;
+use selvage_cluster_tests::lab::jobs::index;
 use selvage_cluster_tests::lab::minio::{Fault, Minio};
 use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::raw::Message;
 use selvage_cluster_tests::lab::{
-    PLAYER, SOON, http, numbered, origins, until, until_costly, until_ok,
+    Cluster, PLAYER, SOON, http, numbered, origins, until, until_costly, until_ok,
 };
 
-use crate::jobs::stage::index;
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::Plan;
 
 /// A file in the place of a folder, which stops root, too. Dropping it brings the folder back.
 struct Blocked(PathBuf);
@@ -45,13 +44,7 @@ pub(super) fn recorder(timeouts: Timeouts) {
     let folder = tempfile::tempdir().unwrap();
     let files = folder.path().join("files");
     let origin_keys = format!("record.files.folder = {files:?}\n");
-    let mut scene = Scene::start(
-        timeouts,
-        Plan {
-            origin_keys,
-            ..Plan::of(1, 1)
-        },
-    );
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).origin_keys(&origin_keys));
     let _cameras = ["rec", "rec-off"].map(|name| Camera::start(scene.site.public(0), name));
     for name in ["rec", "rec-off"] {
         scene
@@ -85,7 +78,7 @@ pub(super) fn recorder(timeouts: Timeouts) {
     scene.all_end();
 
     scene.fail();
-    let origin = &scene.site.cluster.origins[0];
+    let origin = &scene.site.origins[0];
     let blocked = Blocked::folder(&origin.data().join("recordings"));
     scene.begins("disk_unwritable node origin-0", "is no folder");
     scene.begins(
@@ -114,15 +107,15 @@ pub(super) fn recorder(timeouts: Timeouts) {
 }
 
 pub(super) fn tail(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1));
     let camera = Camera::start(scene.site.public(0), "rec");
     scene.api.until("/recordings/live/rec", |_| true);
     // The origin is down while the publish ends, so it cannot report a running publish as `not_recorded`.
-    let origin = &mut scene.site.cluster.origins[0];
+    let origin = &mut scene.site.origins[0];
     origin.process.kill();
     drop(camera);
     let blocked = Blocked::folder(&origin.data().join("recordings"));
-    let edge = &scene.site.cluster.edges[0].process;
+    let edge = &scene.site.edges[0].process;
     until("the publish ends", SOON, || {
         edge.stderr().contains("publish ended")
     });
@@ -138,10 +131,7 @@ pub(super) fn tail(timeouts: Timeouts) {
 
 /// Two publishers send two minutes at once, most of it while the origin is down. Only one has more frames than the edge keeps.
 pub(super) fn gap(timeouts: Timeouts) {
-    let plan = Plan {
-        origin_keys: "problems.remember = '16s'\n".into(),
-        ..Plan::of(1, 1)
-    };
+    let plan = Cluster::plan(1, 1).origin_keys("problems.remember = '16s'");
     let mut scene = Scene::start(timeouts, plan);
     let edge = scene.site.public(0);
     let send = |NetStream { raw, stream }: &mut NetStream, tags: &[Message]| {
@@ -163,7 +153,7 @@ pub(super) fn gap(timeouts: Timeouts) {
         });
         (publisher, late)
     });
-    let origin = &mut scene.site.cluster.origins[0];
+    let origin = &mut scene.site.origins[0];
     origin.process.kill();
     for (mut publisher, late) in publishers {
         send(&mut publisher, &late);
@@ -178,17 +168,17 @@ pub(super) fn gap(timeouts: Timeouts) {
         file.is_ok_and(|it| video_frames(&it).len() == 600)
     });
     scene.all_end();
-    let log = scene.site.cluster.origins[0].process.stderr();
+    let log = scene.site.origins[0].process.stderr();
     assert!(!log.contains("subject=\"recording live/rec-whole"), "{log}");
 }
 
 pub(super) fn missing(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1));
     numbered::record(scene.site.public(0), "rec", "append", 1);
     scene.api.until("/recordings", |it| {
         it["recordings"][0]["recording"] == false
     });
-    let origin = &mut scene.site.cluster.origins[0];
+    let origin = &mut scene.site.origins[0];
     origin.process.kill();
     let folder = origin.data().join("recordings");
     fs::rename(&folder, folder.with_extension("away")).unwrap();
@@ -201,12 +191,12 @@ pub(super) fn missing(timeouts: Timeouts) {
         folder.join("live"),
     )
     .unwrap();
-    origins::command(scene.site.cluster.origins[0].addr, &["wait"]).well("cluster wait");
+    origins::command(scene.site.origins[0].addr, &["wait"]).well("cluster wait");
     scene.all_end();
 }
 
 pub(super) fn removal(timeouts: Timeouts) {
-    let (store, mut scene) = (Minio::start(), Scene::start(timeouts, Plan::of(1, 1)));
+    let (store, mut scene) = (Minio::start(), Scene::start(timeouts, Cluster::plan(1, 1)));
     let config = scene.site.folder.path().join("origin.toml");
     let text = fs::read_to_string(&config).unwrap();
     fs::write(
@@ -214,7 +204,7 @@ pub(super) fn removal(timeouts: Timeouts) {
         format!("record.store = 's3://recordings/media'\n{text}"),
     )
     .unwrap();
-    let origin = &mut scene.site.cluster.origins[0];
+    let origin = &mut scene.site.origins[0];
     origin.process.kill();
     origin.start_again_as(&Launch {
         variables: store.variables().into(),
@@ -245,8 +235,8 @@ pub(super) fn removal(timeouts: Timeouts) {
 }
 
 pub(super) fn data(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
-    let data = scene.site.cluster.origins[0].data();
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1));
+    let data = scene.site.origins[0].data();
     scene.api.until("/problems", |it| it["status"] == "ok");
     scene.fail();
     fs::rename(&data, data.with_extension("away")).unwrap();
@@ -256,7 +246,7 @@ pub(super) fn data(timeouts: Timeouts) {
 }
 
 pub(super) fn repair(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(3, 1));
+    let mut scene = Scene::start(timeouts, Cluster::plan(3, 1));
     let _camera = Camera::start(scene.site.public(0), "rec");
     let owner = index(
         &scene
@@ -265,14 +255,14 @@ pub(super) fn repair(timeouts: Timeouts) {
     );
     scene.api.until("/recordings/live/rec", |_| true);
 
-    let origins = scene.site.cluster.origins.iter().enumerate();
+    let origins = scene.site.origins.iter().enumerate();
     let others = origins.filter(|(index, _)| *index != owner);
     let blocked: Vec<_> = others
         .map(|(_, it)| Blocked::folder(&it.data().join("recordings")))
         .collect();
     // No copy is missing before the next segment is complete.
     until("a copy is missing", SOON, || {
-        let http = scene.site.cluster.origins[owner].http;
+        let http = scene.site.origins[owner].http;
         selvage_cluster_tests::lab::http::metric(http, "selvage_recording_copies_missing") > Some(0)
     });
     scene.fail();
@@ -285,9 +275,9 @@ pub(super) fn repair(timeouts: Timeouts) {
 }
 
 pub(super) fn log(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1));
     scene.fail();
-    let origin = &scene.site.cluster.origins[0];
+    let origin = &scene.site.origins[0];
     origin.process.fail_writes(true);
     let (status, refusal) = scene.api.ask(r#"POST /keys {"name":"late"}"#);
     assert_eq!(status, 503, "{refusal}");
@@ -310,10 +300,7 @@ mod needs_system {
         );
         let scene = Scene::start(
             Timeouts::Quick,
-            Plan {
-                origin_keys,
-                ..Plan::of(1, 1)
-            },
+            Cluster::plan(1, 1).origin_keys(&origin_keys),
         );
         let camera = Camera::with_bitrate(scene.site.public(0), "rec", bits);
         scene.api.until("/recordings/live/rec", |_| true);
@@ -354,7 +341,7 @@ mod needs_system {
             "will be full in less than an hour",
         );
         scene.forget();
-        disk.serve(scene.site.cluster.origins[0].process.id());
+        disk.serve(scene.site.origins[0].process.id());
         disk.slow_to(50_000);
         scene.begins("recording_stalled recording live/rec", "wait for the disk");
         disk.slow_to(0);

@@ -3,17 +3,19 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::Cluster;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 use selvage_cluster_tests::lab::rtsp::{RtspCamera, Script};
 
-use crate::jobs::stage::encoder;
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::Plan;
 use crate::srt::{FFMPEG, url};
 
 pub(super) fn not_carried(timeouts: Timeouts) {
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with("[jobs]\nhosts = ['*']\n"));
-    let (edge, srt) = (scene.site.public(0), scene.site.cluster.srt(0));
+    let mut scene = Scene::start(
+        timeouts,
+        Cluster::plan(1, 1).with("[jobs]\nhosts = ['*']\n"),
+    );
+    let (edge, srt) = (scene.site.public(0), scene.site.srt(0));
     let add = format!("push add live/a srt://{srt}?streamid=publish:live/b --name out");
     scene.site.cli(&add).well("push add");
     scene.fail();
@@ -53,7 +55,7 @@ pub(super) fn late(timeouts: Timeouts) {
     write("-readrate 0.3");
     fs::set_permissions(&script, Permissions::from_mode(0o755)).unwrap();
     let rules = format!("[jobs]\nffmpeg = {script:?}\nhosts = ['{}']\n", camera.addr);
-    let mut scene = Scene::start(timeouts, Plan::of(1, 1).with(&rules));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1).with(&rules));
     let add = format!("pull add live/door rtsp://{}/door --name door", camera.addr);
     scene.site.cli(&add).well("pull add");
     scene.fail();

@@ -5,6 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::api::len;
 use selvage_cluster_tests::lab::camera::Camera;
 use selvage_cluster_tests::lab::peer::Ffmpeg;
 use selvage_cluster_tests::lab::raw::Raw;
@@ -12,7 +13,6 @@ use selvage_cluster_tests::lab::{Cluster, stays};
 
 use crate::channels::poster_file;
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::{Plan, len};
 
 /// Writes an FFmpeg that fails while the file `broken` is in `folder`. Returns the table `jobs` that names it.
 fn jobs_with_ffmpeg(folder: &Path) -> String {
@@ -29,7 +29,7 @@ pub(super) fn off_air(timeouts: Timeouts) {
     let [broken, image] = ["broken", "break.png"].map(|it| folder.path().join(it));
     fs::write(&broken, "").unwrap();
     let access = "[[access.allow]]\nmay = ['play']\non = 'live/choir'\n";
-    let plan = Plan::of(1, 1).with(&jobs_with_ffmpeg(folder.path()));
+    let plan = Cluster::plan(1, 1).with(&jobs_with_ffmpeg(folder.path()));
     let mut scene = Scene::start(timeouts, plan.with(access));
     let (api, edge) = (scene.api.clone(), scene.site.public(0));
     let old = api.must(r#"POST /channels {"name": "choir"}"#)["key"].clone();
@@ -80,7 +80,7 @@ pub(super) fn on_air(timeouts: Timeouts) {
         jobs_with_ffmpeg(folder.path()),
         destination.url(0, "live", "a")
     );
-    let mut scene = Scene::start(timeouts, Plan::of(1, 2).with(&rules));
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 2).with(&rules));
     let edges = [0, 1].map(|it| scene.site.public(it));
 
     scene.fail();
@@ -100,23 +100,20 @@ pub(super) fn on_air(timeouts: Timeouts) {
 }
 
 pub(super) fn draining(timeouts: Timeouts) {
-    let plan = Plan {
-        edge_keys: "publish.drain_grace = '10m'\n".into(),
-        ..Plan::of(1, 1)
-    };
+    let plan = Cluster::plan(1, 1).edge_keys("publish.drain_grace = '10m'");
     let mut scene = Scene::start(timeouts, plan);
     let edge = scene.site.public(0);
     let [camera, _other] = ["a", "other"].map(|name| Camera::start(edge, name));
     scene.api.until("/overview", |it| it["streams"] == 2);
     scene.fail();
-    scene.site.cluster.edges[0].process.terminate();
+    scene.site.edges[0].process.terminate();
     scene.begins("drain_deadline stream live/a", "disconnects it at");
     drop(camera);
     scene.all_end();
 }
 
 pub(super) fn script(timeouts: Timeouts) {
-    let plan = Plan::of(1, 1).with("[access]\nneeds_script = ['notes']\n");
+    let plan = Cluster::plan(1, 1).with("[access]\nneeds_script = ['notes']\n");
     let mut scene = Scene::start(timeouts, plan);
     scene
         .api

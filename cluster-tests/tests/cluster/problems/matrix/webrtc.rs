@@ -1,14 +1,13 @@
 //! WHEP viewers that lack a track, and a client that cannot reach the announced address.
 
-use selvage_cluster_tests::lab::peer::Ffmpeg;
+use selvage_cluster_tests::lab::Cluster;
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
 
-use crate::jobs::stage::encoder;
 use crate::problems::scene::{Scene, Timeouts};
-use crate::product::site::Plan;
 use crate::webrtc::caller::{post, until_answered};
 
 pub(super) fn clients(timeouts: Timeouts) {
-    let plan = Plan::of(1, 1).with("[jobs]\nffmpeg = '/absent'\n");
+    let plan = Cluster::plan(1, 1).with("[jobs]\nffmpeg = '/absent'\n");
     let mut scene = Scene::start(timeouts, plan);
     let edge = scene.site.public(0);
     let encode = |audio: &str| {
@@ -28,9 +27,13 @@ pub(super) fn clients(timeouts: Timeouts) {
 
     // The name is refused for as long as the first encoder sends.
     first.terminate();
-    scene.site.edges[0].until("/overview", |it| it["streams"] == 0);
+    scene.site.edges[0]
+        .api()
+        .until("/overview", |it| it["streams"] == 0);
     let _second = encode("libopus");
-    scene.site.edges[0].until("/overview", |it| it["streams"] == 1);
+    scene.site.edges[0]
+        .api()
+        .until("/overview", |it| it["streams"] == 1);
     until_answered(edge, "/live/a/whep")
         .connect()
         .until_more(25, 50);

@@ -7,10 +7,9 @@ mod needs_system {
     use selvage_cluster_tests::lab::pebble::Pebble;
     use selvage_cluster_tests::lab::peer::program;
     use selvage_cluster_tests::lab::valve::{Flow, Valve};
-    use selvage_cluster_tests::lab::{PLAYER, Process, SOON, ports, until};
+    use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Server, ports, until};
 
     use crate::product::domain::{DOMAIN, NINETY_DAYS, curl};
-    use crate::product::serve::Server;
 
     /// Starts `proxy.py` in the folder. Also returns the flags of a server that uses it.
     fn proxy(pebble: &Pebble, folder: &Path) -> (Process, String) {
@@ -48,7 +47,7 @@ mod needs_system {
             .flags(DOMAIN)
             .replace(&firewall.addr.to_string(), &plain.to_string());
         let start = || {
-            let server = Server::start_with(folder.path(), &flags);
+            let server = Server::in_folder(folder.path()).flags(&flags).start();
             server.api.until("/problems", |it| {
                 it.to_string().contains("lead to this machine")
             });
@@ -89,11 +88,11 @@ mod needs_system {
                 .path()
                 .join(if is_interrupted { "outage" } else { "replaced" });
             std::fs::write(&switch, "").unwrap();
-            let mut server = Server::start_with(folder.path(), &flags);
+            let mut server = Server::in_folder(folder.path()).flags(&flags).start();
             if is_interrupted {
                 until_logged(&server, "no certificate was issued", 1);
                 server.process.kill();
-                server = Server::start_with(folder.path(), &flags);
+                server = Server::in_folder(folder.path()).flags(&flags).start();
                 until_logged(&server, "no certificate was issued", 1);
                 std::fs::remove_file(&switch).unwrap();
             }

@@ -7,11 +7,10 @@ use std::path::Path;
 use selvage_cluster_tests::lab::field::copy;
 use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, SHORT, describe, frames_in};
-use selvage_cluster_tests::lab::process::Launch;
-use selvage_cluster_tests::lab::{PLAYER, Process, SOON, until, until_costly, until_ok};
+use selvage_cluster_tests::lab::{PLAYER, Process, SOON, Server, until, until_costly, until_ok};
 use serde_json::{Value, json};
 
-use super::{Server, contains};
+use super::{contains, get, run, start};
 
 /// The file with the channel's link, and with what the writing release has shown.
 const NOTES: &str = "broadcasts.json";
@@ -32,7 +31,7 @@ const LONG_ARCHIVE: &str = "long.tar.gz";
 
 /// Fills the channel and the script, and puts [`NOTES`] into `written`.
 pub(super) fn write(server: &Server, written: &Path) {
-    let api = server.api();
+    let api = &server.api;
     let channel =
         api.must(r#"POST /channels {"name":"choir","record":true,"chat":true,"low_latency":true}"#);
     let key = channel["key"].as_str().unwrap();
@@ -41,7 +40,7 @@ pub(super) fn write(server: &Server, written: &Path) {
     let named = broadcast(server, key, 21, || {
         chat(server, moderator.as_str().unwrap());
     });
-    server.admin(&format!("broadcast name choir {named} Easter"));
+    server.tell(&format!("broadcast name choir {named} Easter"));
     for (session, change) in [
         (22, "visibility choir ID hidden"),
         (23, "visibility choir ID private"),
@@ -49,7 +48,7 @@ pub(super) fn write(server: &Server, written: &Path) {
         (25, "delete choir ID"),
     ] {
         let id = broadcast(server, key, session, || {}).to_string();
-        server.admin(&format!("broadcast {}", change.replace("ID", &id)));
+        server.tell(&format!("broadcast {}", change.replace("ID", &id)));
     }
     api.must(r#"POST /channels/choir {"private":true}"#);
     broadcast(server, key, LABELLED_PRIVATE, || {});
@@ -59,7 +58,7 @@ pub(super) fn write(server: &Server, written: &Path) {
         "POST /apps/notes/deploy {}",
         json!({"files": {"main.asc": SCRIPT}})
     ));
-    server.run(&format!("call rtmp://{}/notes keep 7", server.rtmp));
+    run(server, &format!("call rtmp://{}/notes keep 7", server.rtmp));
 
     let mut notes = json!({"link": link, "named": named});
     let wanted = json!({
@@ -83,7 +82,7 @@ pub(super) fn write(server: &Server, written: &Path) {
 
 /// Records one broadcast, ends it, and returns its ID.
 fn broadcast(server: &Server, key: &str, session: u32, while_on_air: impl FnOnce()) -> Value {
-    let (api, latest) = (server.api(), "/broadcasts/latest?stream=live/choir");
+    let (api, latest) = (&server.api, "/broadcasts/latest?stream=live/choir");
     let mut encoder = Manual::publish(server.rtmp, key);
     encoder.send(session, 0..SHORT);
     api.until(latest, |latest| latest["state"] == "on_air");
@@ -92,7 +91,7 @@ fn broadcast(server: &Server, key: &str, session: u32, while_on_air: impl FnOnce
     let mut recorded = api.until(latest, |latest| {
         latest["state"] == "waiting" && latest["recording"]["seconds"] == 3
     });
-    server.admin("broadcast end choir latest");
+    server.tell("broadcast end choir latest");
     recorded["id"].take()
 }
 
@@ -100,7 +99,7 @@ fn broadcast(server: &Server, key: &str, session: u32, while_on_air: impl FnOnce
 fn chat(server: &Server, moderator: &str) {
     let target = format!("/selvage/chat/live/choir?key={moderator}");
     until("the chat is open", SOON, || {
-        server.get(&target).text().contains(r#""is_open":true"#)
+        get(server, &target).text().contains(r#""is_open":true"#)
     });
     for mut command in [
         json!({"do": "say", "name": "Amy", "text": "Bravo"}),
@@ -114,12 +113,10 @@ fn chat(server: &Server, moderator: &str) {
 
 /// What operators, viewers and the script's clients get.
 fn observe(server: &Server, notes: &Value) -> Value {
-    let api = server.api();
+    let api = &server.api;
     let frames = |key: &str| {
         describe(&frames_in(
-            &server
-                .get(&format!("/recordings/live/choir.flv?key={key}"))
-                .body,
+            &get(server, &format!("/recordings/live/choir.flv?key={key}")).body,
         ))
     };
     let channel = api.ask("GET /channels/choir").1;
@@ -129,7 +126,7 @@ fn observe(server: &Server, notes: &Value) -> Value {
         "broadcasts": api.ask("GET /broadcasts?stream=live/choir").1["broadcasts"],
         "frames": {"stranger": frames(""), "link": frames(notes["link"].as_str().unwrap())},
         "chat": api.ask(&format!("GET /broadcasts/{}/chat?stream=live/choir", notes["named"])).1,
-        "durable": server.run(&format!("call rtmp://{}/notes kept", server.rtmp)),
+        "durable": run(server, &format!("call rtmp://{}/notes kept", server.rtmp)),
     })
 }
 
@@ -148,19 +145,17 @@ pub(super) fn check_labels(written: &Path) {
         "selvage-data/origin-0/recordings",
     );
     copy(&written.join(recordings), &folder.path().join(recordings)).unwrap();
-    let server = Server::start(Launch::default(), folder);
-    let listed = server
-        .api()
-        .until("/broadcasts?stream=live/choir", |listed| {
-            listed["broadcasts"][4].is_object()
-        });
+    let server = start(Server::in_folder(folder.path()));
+    let listed = server.api.until("/broadcasts?stream=live/choir", |listed| {
+        listed["broadcasts"][4].is_object()
+    });
     let labelled = &listed["broadcasts"][0];
     assert_eq!(
         [&labelled["visibility"], &labelled["unhidden_visibility"]],
         ["hidden", "private"],
         "{listed}"
     );
-    let shown = frames_in(&server.get("/recordings/live/choir.flv").body);
+    let shown = frames_in(&get(&server, "/recordings/live/choir.flv").body);
     assert!(
         shown.iter().all(|frame| frame.session != LABELLED_PRIVATE),
         "{}",
@@ -175,7 +170,7 @@ pub(super) fn check_long(server: &Server) {
         number,
     }));
     until_costly("the long recording is whole", PLAYER, || {
-        (frames_in(&server.get("/recordings/vod/long.flv").body) == all).then_some(())
+        (frames_in(&get(server, "/recordings/vod/long.flv").body) == all).then_some(())
     });
 }
 

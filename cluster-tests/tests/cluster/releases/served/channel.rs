@@ -5,10 +5,10 @@
 use std::path::Path;
 
 use selvage_cluster_tests::lab::numbered::{Encoder, End, describe, frames_in, record};
-use selvage_cluster_tests::lab::{SOON, Viewer, until, until_ok};
+use selvage_cluster_tests::lab::{SOON, Server, Viewer, until, until_ok};
 use serde_json::{Value, json};
 
-use super::{Server, VIEWER_KEY, contains};
+use super::{VIEWER_KEY, contains, get, run};
 use crate::channels::poster_file;
 
 /// The file with the channel's secrets, and with what the writing release has shown.
@@ -20,12 +20,12 @@ pub(super) const SETTINGS: &str =
 
 /// Fills the channel, and puts [`NOTES`] into `written`.
 pub(super) fn write(server: &Server, written: &Path) {
-    let api = server.api();
+    let api = &server.api;
     let channel = api.must(
         r#"POST /channels {"name":"play","title":"The school play","description":"In two acts","off_air_text":"Friday","private":true,"record":true}"#,
     );
     let key = channel["key"].as_str().unwrap();
-    server.admin(&format!("channel poster set play {}", poster_file("png")));
+    server.tell(&format!("channel poster set play {}", poster_file("png")));
     let [link, revoked] = ["Parents", "Mistake"].map(|label| {
         api.must(&format!(
             r#"POST /channels/play/links {{"label":"{label}"}}"#
@@ -43,15 +43,18 @@ pub(super) fn write(server: &Server, written: &Path) {
             && listed["broadcasts"][1]["id"] == rehearsal
     });
     let performance = &listed["broadcasts"][0]["id"];
-    server.admin(&format!("broadcast end play {performance}"));
-    server.admin(&format!("broadcast visibility play {rehearsal} hidden"));
-    server.admin(&format!("broadcast name play {performance} Premiere"));
+    server.tell(&format!("broadcast end play {performance}"));
+    server.tell(&format!("broadcast visibility play {rehearsal} hidden"));
+    server.tell(&format!("broadcast name play {performance} Premiere"));
     notes["sessions"] = json!({"hidden": rehearsal, "named": performance});
 
     api.must(r#"POST /channels/play/fallback {"stream":"live/main"}"#);
     for line in ["\"Bravo\"", "\"Encore\""] {
         let url = chat_url(server);
-        server.run(&format!("so append --persistent {url} room chat {line}"));
+        run(
+            server,
+            &format!("so append --persistent {url} room chat {line}"),
+        );
     }
 
     let shown = observe(server, &notes);
@@ -74,7 +77,7 @@ pub(super) fn write(server: &Server, written: &Path) {
 
 /// Records a broadcast with one viewer, ends it, and returns its ID.
 fn rehearse(server: &Server, notes: &Value) -> Value {
-    let (api, [key, link]) = (server.api(), ["key", "link"].map(|it| text(&notes[it])));
+    let (api, [key, link]) = (&server.api, ["key", "link"].map(|it| text(&notes[it])));
     let encoder = Encoder::start(server.rtmp, key, "live", 11);
     let _viewer = Viewer::play(server.rtmp, "live", &format!("play?key={link}"));
     api.until("/audience/latest?stream=live/play", |it| it["peak"] == 1);
@@ -83,7 +86,7 @@ fn rehearse(server: &Server, notes: &Value) -> Value {
     let latest = api.until("/broadcasts/latest?stream=live/play", |latest| {
         latest["state"] == "waiting" && latest["recording"].is_object()
     });
-    server.admin("broadcast end play latest");
+    server.tell("broadcast end play latest");
     latest["id"].clone()
 }
 
@@ -110,10 +113,10 @@ pub(super) fn check(server: &Server, written: &Path) {
 
 /// What operators and viewers get, without the fields that change with time.
 fn observe(server: &Server, notes: &Value) -> Value {
-    let api = server.api();
+    let api = &server.api;
     let get = |path: &str, key: &str| {
         let separator = if path.contains('?') { '&' } else { '?' };
-        server.get(&format!("{path}{separator}key={key}"))
+        get(server, &format!("{path}{separator}key={key}"))
     };
     let session = |name| {
         format!(
@@ -157,7 +160,7 @@ fn observe(server: &Server, notes: &Value) -> Value {
             "seconds": one["recording"]["seconds"], "bytes": one["recording"]["bytes"],
         })
     });
-    let chat = server.run(&format!("so get {} room chat", chat_url(server)));
+    let chat = run(server, &format!("so get {} room chat", chat_url(server)));
     json!({
         "channel": channel,
         "sessions": Value::from_iter(sessions),

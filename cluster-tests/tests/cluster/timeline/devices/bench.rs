@@ -5,13 +5,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::lab::peer::Ffmpeg;
-use selvage_cluster_tests::lab::{PLAYER, http, until};
+use selvage_cluster_tests::lab::peer::{Ffmpeg, encoder};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, http, until};
 
-use crate::jobs::stage::encoder;
-use crate::product::site::Site;
 use crate::timeline::carriers::caller;
-use crate::timeline::cases::Stage;
+use crate::timeline::cases::RecordingCluster;
 use crate::timeline::matrix::{Download, until_complete};
 
 const PACKET: usize = 188;
@@ -27,9 +25,9 @@ pub(super) struct Input {
 }
 
 pub(super) struct Bench {
-    site: Site,
+    site: Cluster,
     srt: SocketAddr,
-    destination: Stage,
+    destination: RecordingCluster,
 }
 
 /// The decoded video frames, and the packets of the first audio track: the time of each in seconds, and its checksum.
@@ -131,7 +129,7 @@ fn missing(expected: &[(f64, String)], found: &[(f64, String)]) -> Vec<usize> {
 
 impl Bench {
     pub(super) fn start(inputs: &[Input]) -> Self {
-        let destination = Stage::start(&[], "");
+        let destination = RecordingCluster::start(&[], "");
         let mut tables = "[jobs]\nffmpeg = '/absent'\n[play]\nrepublish_wait = '1s'\n".to_owned();
         for Input { name, .. } in inputs {
             let url = format!("rtmp://{}/live/{name}", destination.edge);
@@ -141,8 +139,8 @@ impl Bench {
             )
             .unwrap();
         }
-        let mut site = Site::start_with(1, 1, &tables);
-        let srt = site.cluster.srt(0);
+        let site = Cluster::plan(1, 1).with(&tables).start();
+        let srt = site.srt(0);
         Self {
             site,
             srt,
@@ -157,7 +155,7 @@ impl Bench {
     /// The log lines of the problems that a stream and its push have had.
     fn problems(&self, name: &str, code: &str) -> Vec<String> {
         let (log, parts) = (
-            self.site.cluster.edges[0].process.stderr(),
+            self.site.edges[0].process.stderr(),
             [
                 format!("problem begins code={code:?}"),
                 format!("live/{name}"),
@@ -201,7 +199,7 @@ impl Bench {
     }
 
     fn has_pushed(&self, name: &str) -> bool {
-        let (_, jobs) = self.site.edges[0].ask("GET /jobs");
+        let (_, jobs) = self.site.edges[0].api().ask("GET /jobs");
         let rules = jobs["rules"].as_array().into_iter().flatten();
         let mut own = rules.filter(|it| it["name"] == name);
         own.any(|it| it["jobs"][0]["state"] == "running")

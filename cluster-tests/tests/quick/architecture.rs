@@ -329,7 +329,9 @@ fn a_crate_has_at_most_one_integration_test_program() {
     for (id, name) in ours() {
         let targets = metadata()[&id].targets.iter();
         let programs = targets.filter(|target| target.is_test()).count();
-        assert!(programs <= 1, "{name} has {programs} test programs");
+        // The quick tier builds `quick` without the much larger `cluster`.
+        let allowed = if name == "cluster-tests" { 2 } else { 1 };
+        assert!(programs <= allowed, "{name} has {programs} test programs");
     }
 }
 

@@ -1,11 +1,14 @@
-//! RTMFP and RTMP clients at different edges receive each other's streams unchanged.
+//! RTMFP between clients and edges, and among the members of a group.
 
-use std::sync::mpsc::{self, TryRecvError};
+use std::sync::mpsc;
+use std::sync::mpsc::TryRecvError;
 use std::time::Duration;
 
-use selvage_cluster_tests::lab::Cluster;
+use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
+use selvage_cluster_tests::lab::peer::Ffmpeg;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, peer};
 
 /// A group of pictures with audio: a key frame of several packets, and following frames.
 fn frames() -> Vec<Message> {
@@ -68,7 +71,7 @@ fn same(sent: &[Message], got: &[Message]) {
 
 #[test]
 fn an_rtmfp_publisher_is_played_from_another_edge_by_both_protocols() {
-    let mut cluster = Cluster::start_lossless(2, 2);
+    let cluster = Cluster::start_lossless(2, 2);
     let (near, far) = (cluster.rtmfp(0), cluster.rtmfp(1));
     let mut publisher = Datagrams::connect(near, "live").unwrap();
     let stream = publisher.create_stream().unwrap();
@@ -122,7 +125,7 @@ fn an_rtmfp_publisher_is_played_from_another_edge_by_both_protocols() {
 
 #[test]
 fn an_rtmfp_player_gets_an_rtmp_stream_and_continues_from_another_port() {
-    let mut cluster = Cluster::start_lossless(2, 2);
+    let cluster = Cluster::start_lossless(2, 2);
     let far = cluster.rtmfp(1);
     let mut player = Datagrams::connect(far, "live").unwrap();
     let stream = player.create_stream().unwrap();
@@ -153,7 +156,7 @@ fn an_rtmfp_player_gets_an_rtmp_stream_and_continues_from_another_port() {
 
 #[test]
 fn a_name_is_refused_to_a_second_publisher_of_either_protocol() {
-    let mut cluster = Cluster::start_lossless(1, 1);
+    let cluster = Cluster::start_lossless(1, 1);
     let mut first = Datagrams::connect(cluster.rtmfp(0), "live").unwrap();
     let stream = first.create_stream().unwrap();
     let code = first.ask(stream, "publish", "c").unwrap();
@@ -165,4 +168,39 @@ fn a_name_is_refused_to_a_second_publisher_of_either_protocol() {
         first.turn(Duration::from_millis(20)).unwrap();
     }
     assert_eq!(asking.join().unwrap(), "NetStream.Publish.BadName");
+}
+
+#[test]
+fn a_stream_passes_between_members_of_a_group_at_two_edges() {
+    let cluster = Cluster::start(1, 2);
+    let [near, far] = [0, 1].map(|edge| format!("rtmfp://{}/hall/film", cluster.rtmfp(edge)));
+    let made = Process::selvage("make", ["group", "make", "cinema"])
+        .wait(SOON)
+        .well("make");
+    let group = made.stdout.trim();
+    let copy = cluster.folder.path().join("copy.flv");
+    let [source, target] = [&Fixture::H264.path(), &copy].map(|path| path.display().to_string());
+    let player = Process::selvage(
+        "player",
+        [
+            "play",
+            "--group",
+            group,
+            "--duration",
+            "2",
+            "-o",
+            &target,
+            &far,
+        ],
+    );
+    player.until_waiting();
+    let _publisher = Process::selvage(
+        "publisher",
+        ["publish", "--loop", &source, "--group", group, &near],
+    );
+    player.wait(PLAYER).well("the player");
+    let [played, whole] =
+        [copy, Fixture::H264.path()].map(|file| peer::decode_file(Ffmpeg::Legacy, &file));
+    // The player may stop before the B-frames that precede its last frames.
+    played.but_the_last(4).shows(&whole);
 }

@@ -1,15 +1,13 @@
 //! A cluster with a live stream, a recording and a VOD file, and a further edge with the rules of a test.
 
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
 
-use parking_lot::Mutex;
 use selvage_cluster_tests::fixture::Fixture;
+use selvage_cluster_tests::lab::access::SIGNING_SECRET;
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::http::{self, Request};
-use selvage_cluster_tests::lab::peer::{program, publish};
+use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::dial_from_elsewhere;
 use selvage_cluster_tests::lab::{
@@ -18,12 +16,12 @@ use selvage_cluster_tests::lab::{
 use tempfile::TempDir;
 
 /// The stream `live/a`, the recording `live/rec` and the file `vod/film`. The edge of the cluster is open.
-pub(crate) struct Stage {
+pub(crate) struct MediaCluster {
     pub cluster: Cluster,
     admin: SocketAddr,
     pub publisher: Process,
     folder: TempDir,
-    /// The query with which the stage itself reads its channels.
+    /// The query with which the setup itself reads its channels.
     previews: String,
     /// The origin reads its file again when it is restarted.
     _settings: [Settings; 2],
@@ -39,10 +37,7 @@ pub(crate) struct Edge {
     folder: PathBuf,
 }
 
-/// The shared secret of tokens, in the file `FOLDER/tokens.key`.
-pub(crate) const SIGNING_SECRET: &str = "a-secret-of-more-than-thirty-two-characters";
-
-impl Stage {
+impl MediaCluster {
     /// `script` is that of the applications `live` and `vod`, if it is not empty. It must accept `ok=1` in the URL.
     pub(crate) fn start(script: &str) -> Self {
         let folder = tempfile::tempdir().unwrap();
@@ -66,7 +61,7 @@ impl Stage {
             // WHEP needs a conversion of the stream.
             Settings::new(&format!(
                 "access.http_without_script = ['*']\n{}",
-                crate::jobs::stage::with_ffmpeg()
+                selvage_cluster_tests::lab::jobs::with_ffmpeg()
             )),
         );
         let admin = ports::any();
@@ -76,7 +71,7 @@ impl Stage {
         // The publisher has another address than the clients, so that their ban does not end the stream.
         let bridge = bridge::from_elsewhere(cluster.edges[0].addr);
         let publisher = publish(Fixture::H264, &format!("rtmp://{bridge}/live?ok=1/a"));
-        let stage = Self {
+        let setup = Self {
             cluster,
             admin,
             publisher,
@@ -84,37 +79,37 @@ impl Stage {
             previews: String::new(),
             _settings: [origin, edge],
         };
-        stage.tell(&format!(
+        setup.tell(&format!(
             "record import {} live/rec",
             Fixture::H264.path().display()
         ));
         for path in ["/live/a/live.m3u8", "/recordings/vod/film.flv"] {
-            until(path, PLAYER, || stage.get(path).is_some());
+            until(path, PLAYER, || setup.get(path).is_some());
         }
-        stage
+        setup
     }
 
     /// Like [`Self::start`], with the channels `a`, which has a poster and a chat, and `rec`.
     pub(crate) fn with_channels(script: &str) -> Self {
-        let mut stage = Self::start(script);
+        let mut setup = Self::start(script);
         let previews = ["a", "rec"].map(|name| {
-            stage.tell(&format!("channel new {name} --chat"));
-            let url = stage.tell(&format!("channel preview {name}"));
+            setup.tell(&format!("channel new {name} --chat"));
+            let url = setup.tell(&format!("channel preview {name}"));
             url.trim().split_once('?').unwrap().1.to_owned()
         });
-        stage.previews = format!("?{}", previews.join("&"));
-        stage.tell(&format!(
+        setup.previews = format!("?{}", previews.join("&"));
+        setup.tell(&format!(
             "channel poster set a {}",
             crate::channels::poster_file("png")
         ));
         until("the chat is open", PLAYER, || {
-            let chat = stage.get("/selvage/chat/live/a");
+            let chat = setup.get("/selvage/chat/live/a");
             chat.is_some_and(|it| it.contains(r#""is_open":true"#))
         });
-        stage
+        setup
     }
 
-    /// Starts an edge with these settings, in which `FOLDER` is the stage's folder.
+    /// Starts an edge with these settings, in which `FOLDER` is the setup's folder.
     pub(crate) fn edge(&self, number: usize, settings: &str) -> Edge {
         let folder = self.folder.path().to_owned();
         let config = Settings::new("");
@@ -213,59 +208,7 @@ impl Edge {
     }
 }
 
-/// The secret that [`Stage::issue`] gives a key.
+/// The secret that [`MediaCluster::issue`] gives a key.
 pub(crate) fn secret(name: &str) -> String {
     format!("the-secret-of-{name}")
-}
-
-/// A token with these claims, signed by Python.
-pub(crate) fn token(claims: &str) -> String {
-    let script = "import base64, hashlib, hmac, sys
-pack = lambda data: base64.urlsafe_b64encode(data).rstrip(b'=')
-text = pack(b'{\"alg\":\"HS256\"}') + b'.' + pack(sys.argv[1].encode())
-print((text + b'.' + pack(hmac.new(sys.argv[2].encode(), text, hashlib.sha256).digest())).decode())";
-    python(script, &[claims, SIGNING_SECRET])
-}
-
-/// The output of a Python script.
-pub(crate) fn python(script: &str, args: &[&str]) -> String {
-    let mut python = program("python3", "python3");
-    python.args(["-c", script]).args(args);
-    let said = Process::spawn("python3", &python)
-        .wait(PLAYER)
-        .well("python3");
-    said.stdout.trim().to_owned()
-}
-
-/// A webhook in the nginx-rtmp style that allows the forms with `pass=right`. Returns its URL and the forms.
-pub(crate) fn webhook() -> (String, Arc<Mutex<Vec<String>>>) {
-    let listener = TcpListener::bind(ports::any()).unwrap();
-    let url = format!("http://{}/", listener.local_addr().unwrap());
-    let forms = Arc::<Mutex<Vec<String>>>::default();
-    let kept = forms.clone();
-    std::thread::spawn(move || {
-        for mut socket in listener.incoming().map_while(Result::ok) {
-            let head = http::read_head(&mut socket)
-                .unwrap_or_default()
-                .to_lowercase();
-            let length = head
-                .lines()
-                .find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            let mut form = String::new();
-            let _ = (&socket)
-                .take(length.unwrap_or(0))
-                .read_to_string(&mut form);
-            let status = if form.contains("pass=right") {
-                "200 OK"
-            } else {
-                "403 Forbidden"
-            };
-            kept.lock().push(form);
-            let _ = write!(
-                socket,
-                "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: 0\r\n\r\n"
-            );
-        }
-    });
-    (url, forms)
 }

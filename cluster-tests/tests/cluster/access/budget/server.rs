@@ -7,12 +7,12 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::http::{self, Request, Response};
 use selvage_cluster_tests::lab::memory_cap::MemoryCap;
 use selvage_cluster_tests::lab::peer::{Ffmpeg, publish};
-use selvage_cluster_tests::lab::process::{allow_many_files, selvage};
+use selvage_cluster_tests::lab::process::allow_many_files;
 use selvage_cluster_tests::lab::raw::dial_from_elsewhere;
-use selvage_cluster_tests::lab::{PLAYER, Process, Viewer, bridge, ports, until, until_some};
+use selvage_cluster_tests::lab::{
+    PLAYER, Process, Server, Viewer, bridge, ports, until, until_some,
+};
 use tempfile::TempDir;
-
-use crate::product::site::Api;
 
 pub(super) const CAP: u64 = 512_000_000;
 
@@ -33,22 +33,22 @@ may = ['publish']
 key = 'k'
 ";
 
-pub(super) struct Site {
+pub(super) struct CappedServer {
     publishers: [Process; 2],
     /// Watches `live/a` from an address of its own.
     witness: Viewer,
-    pub server: Process,
+    pub server: Server,
     pub rtmp: SocketAddr,
     pub rtmps: SocketAddr,
     pub rtmfp: SocketAddr,
     pub srt: SocketAddr,
-    pub api: Api,
+
     metrics: SocketAddr,
     cap: MemoryCap,
     folder: TempDir,
 }
 
-impl Site {
+impl CappedServer {
     pub(super) fn start() -> Self {
         allow_many_files();
         let (folder, cap, any) = (
@@ -65,16 +65,10 @@ impl Site {
         std::fs::create_dir_all(folder.path().join("apps/large")).unwrap();
         let script = "var memory = new Uint8Array(4 << 20).fill(1);";
         std::fs::write(folder.path().join("apps/large/main.asc"), script).unwrap();
-        let mut command = selvage();
-        command
-            .args(["serve", "--rtmp", &any, "--http", &any, "--admin", &any])
-            .current_dir(folder.path());
-        let mut server = Process::spawn("serve", &cap.around(&command));
-        let [rtmp, rtmps, rtmfp, srt, metrics, addr] =
-            ["rtmp", "rtmps", "rtmfp", "srt", "http", "admin"]
-                .map(|what| server.listening("edge-0", what));
-        let token =
-            std::fs::read_to_string(folder.path().join("selvage-data/admin.token")).unwrap();
+        let plan = Server::in_folder(folder.path());
+        let server = plan.start_with(&cap.around(&plan.serve()));
+        let [rtmp, rtmps, rtmfp, srt, metrics] =
+            ["rtmp", "rtmps", "rtmfp", "srt", "http"].map(|what| server.listener(what));
         let elsewhere = || bridge::from_elsewhere(rtmp);
         let mut big = Ffmpeg::Legacy.command();
         big.args([
@@ -103,36 +97,21 @@ impl Site {
             rtmps,
             rtmfp,
             srt,
-            api: Api {
-                addr,
-                token: token.trim().to_owned(),
-            },
+
             metrics,
             cap,
             folder,
         };
-        site.tell(&format!("record import {film} live/rec"));
+        site.server.tell(&format!("record import {film} live/rec"));
         let poster = site.folder.path().join("poster.png");
         std::fs::write(&poster, crate::channels::png_of(1 << 20)).unwrap();
-        site.tell("channel new big --chat");
-        site.tell(&format!("channel poster set big {}", poster.display()));
+        site.server.tell("channel new big --chat");
+        site.server
+            .tell(&format!("channel poster set big {}", poster.display()));
         for stream in ["a", "big"] {
             site.files(&format!("/live/{stream}/live.m3u8"));
         }
         site
-    }
-
-    /// Runs an operator's command.
-    pub(super) fn tell(&self, words: &str) -> String {
-        let mut command = selvage();
-        command
-            .args(words.split(' '))
-            .args(["--admin", &self.api.addr.to_string()])
-            .current_dir(self.folder.path());
-        Process::spawn(words, &command)
-            .wait(PLAYER)
-            .well(words)
-            .stdout
     }
 
     /// A request of a new viewer at an address that floods nothing.
