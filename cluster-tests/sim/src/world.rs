@@ -56,7 +56,7 @@ const PACE: Pace = Pace {
 /// Steps at one point in time: more than the events that wait for a paused process.
 const STILL_MAX: u32 = 100_000;
 
-/// The world of one seed.
+/// The ledger's hosts, clients and events for one seed.
 pub struct LedgerSimulation {
     options: Options,
     base: Instant,

@@ -110,7 +110,19 @@ impl Cluster {
         }
     }
 
-    /// Like [`Self::start`], with the texts of `origin.toml` and `edge.toml`. The cluster keeps the folder of these files.
+    /// Like [`Self::start`], with the texts of `origin.toml` and `edge.toml`.
+    #[track_caller]
+    pub fn with_config(
+        origins: usize,
+        origin_config: &str,
+        edges: usize,
+        edge_config: &str,
+    ) -> Self {
+        let folder = tempfile::tempdir().expect("a temporary folder");
+        Self::start_in(folder, origins, origin_config, edges, edge_config)
+    }
+
+    /// Like [`Self::with_config`], in a folder that has further files. The cluster keeps the folder.
     #[track_caller]
     pub fn start_in(
         folder: TempDir,

@@ -8,10 +8,7 @@ use super::{Cluster, Pace, SOON, until_some};
 
 /// Real time, with small frames, because fifty viewers store everything they receive.
 pub fn small() -> Pace {
-    Pace {
-        key_bytes: 4_000,
-        ..Pace::real()
-    }
+    Pace::with_key_bytes(4_000)
 }
 
 /// The origin that granted the stream, according to its log.

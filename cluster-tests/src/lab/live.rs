@@ -75,6 +75,14 @@ impl Pace {
             ..Self::default()
         }
     }
+
+    /// Like [`Self::real`], with key frames of this size.
+    pub fn with_key_bytes(key_bytes: u32) -> Self {
+        Self {
+            key_bytes,
+            ..Self::real()
+        }
+    }
 }
 
 impl Live {

@@ -3,7 +3,7 @@
 //! | to start | use |
 //! |---|---|
 //! | one `selvage serve` | [`Server::with_config`], or [`Server::plan`] for flags, files or another release |
-//! | origins and edges | [`Cluster::start`], [`Cluster::start_in`] with a configuration, or [`Cluster::plan`] with the admin [`Api`] |
+//! | origins and edges | [`Cluster::start`], [`Cluster::with_config`] with a configuration, or [`Cluster::plan`] with the admin [`Api`] |
 //! | a browser | [`browser`] |
 
 pub mod access;

@@ -34,7 +34,5 @@ fn publish_by_rtmp(file: &Path, edge: SocketAddr, name: &str) -> Process {
 
 /// A cluster whose edges have FFmpeg. `tables` follow the table `jobs`.
 fn site(origins: usize, edges: usize, tables: &str) -> Cluster {
-    Cluster::plan(origins, edges)
-        .with(&format!("{}{tables}", with_ffmpeg()))
-        .start()
+    Cluster::plan(origins, edges).start_with(&format!("{}{tables}", with_ffmpeg()))
 }

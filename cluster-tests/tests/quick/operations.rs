@@ -16,7 +16,7 @@ fn one_client_is_kicked_and_banned_until_the_ban_is_lifted() {
     // The ban ends all sessions of the client's address.
     let elsewhere = selvage_cluster_tests::lab::bridge::from_elsewhere(site.public(0));
     let (api, live) = (
-        &site.edges[0].api(),
+        &site.api(0),
         Live::publish(elsewhere, "live", "a", Pace::real()),
     );
     let [stays, goes] = [elsewhere, site.public(1)].map(|edge| Viewer::play(edge, "live", "a"));
@@ -68,8 +68,7 @@ fn nodes_and_doctor_name_a_draining_edge_until_it_has_ended() {
         .edge_keys("drain_grace = '1h'")
         .start();
     let camera = Camera::start(site.public(1), "a");
-    site.origins[0]
-        .api()
+    site.origin_api(0)
         .until("/problems", |it| len(&it["unreported"]) == 0);
     site.edges[1].process.terminate();
     let verdict = |site: &Cluster| site.cli("doctor").stdout.lines().next().unwrap().to_owned();
@@ -112,10 +111,7 @@ fn doctor_names_a_silent_encoder_until_it_sends_again() {
 /// The reference lists what nodes register at their start. This finds a metric that is registered later, or is never set.
 #[test]
 fn nodes_export_exactly_the_metrics_of_the_reference() {
-    let with_streams = tempfile::NamedTempFile::new().unwrap();
-    std::fs::write(&with_streams, "[metrics]\nstreams = 1\n").unwrap();
-    let config = ["--config", with_streams.path().to_str().unwrap()];
-    let cluster = Cluster::start_configured(1, &config, 1, &config);
+    let cluster = Cluster::with_config(1, "metrics.streams = 1", 1, "metrics.streams = 1");
     let live = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
     live.go_on(10);

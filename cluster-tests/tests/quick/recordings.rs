@@ -9,13 +9,12 @@ use selvage_cluster_tests::lab::numbered::{SHORT, frames_of, has_frames};
 use selvage_cluster_tests::lab::peer::{Ffmpeg, publish_once_fast};
 use selvage_cluster_tests::lab::playback::{duration, until_complete};
 use selvage_cluster_tests::lab::{
-    Cluster, PLAYER, Process, SOON, Server, Settings, http, numbered, peer, until, until_ok,
+    Cluster, PLAYER, Process, SOON, Server, http, numbered, peer, until, until_ok,
 };
 
 #[test]
 fn recordings_are_files_that_players_load_over_http() {
-    let settings = Settings::new("record.streams = ['live/*']");
-    let cluster = Cluster::start_configured(1, &settings.args(), 1, &[]);
+    let cluster = Cluster::with_config(1, "record.streams = ['live/*']", 1, "");
     let edge = cluster.edges[0].addr;
     publish_once_fast(Fixture::H264, &cluster.url(0, "live", "a"))
         .wait(PLAYER)

@@ -26,8 +26,8 @@ fn tls_carries_publisher_and_players() {
 
 #[test]
 fn players_and_publishers_use_rtmpt() {
-    let mut cluster = Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
-    let rtmps = cluster.edges[1].process.listening("edge-1", "rtmps");
+    let cluster = Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
+    let rtmps = cluster.edges[1].listener("rtmps");
     let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
     let _publisher = publish_fast(Fixture::H264, &format!("rtmpt://{near}/live/a"));
     until("the stream is on air", PLAYER, || {
@@ -48,10 +48,7 @@ fn players_and_publishers_use_rtmpt() {
 
 #[test]
 fn old_players_and_publishers_use_rtmpe() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, "listen.rtmpe = true\n").unwrap();
-    let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
+    let cluster = Cluster::with_config(1, "", 2, "listen.rtmpe = true\n");
     let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
     // This file is published by the newer FFmpeg: version 5.1 has no RTMPE.
     let _publisher = publish_fast(Fixture::Hevc, &format!("rtmpe://{near}/live/a"));

@@ -10,7 +10,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use opentelemetry_proto::tonic::trace::v1::Span;
 use parking_lot::Mutex;
-use selvage_cluster_tests::lab::{Cluster, SOON, Settings, numbered, ports, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, numbered, ports, until};
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
@@ -36,8 +36,8 @@ async fn a_publish_is_one_trace_of_the_edge_and_the_origin() {
     let collector = tonic::transport::Server::builder()
         .add_service(TraceServiceServer::new(Spans(Arc::clone(&spans))));
     tokio::spawn(collector.serve_with_incoming(TcpIncoming::bind(addr).unwrap()));
-    let settings = Settings::new(&format!("trace.endpoint = 'http://{addr}'"));
-    let cluster = Cluster::start_configured(1, &settings.args(), 1, &settings.args());
+    let settings = format!("trace.endpoint = 'http://{addr}'");
+    let cluster = Cluster::with_config(1, &settings, 1, &settings);
     numbered::record(cluster.public(0), "a", "live", 1);
     let trace_of = |name: &str| {
         Some(

@@ -45,6 +45,12 @@ impl Plan {
         self
     }
 
+    /// Like [`Self::with`] and [`Self::start`].
+    #[track_caller]
+    pub fn start_with(self, tables: &str) -> Cluster {
+        self.with(tables).start()
+    }
+
     /// Starts the nodes, and waits until every origin knows all edges and lists recordings.
     #[track_caller]
     pub fn start(self) -> Cluster {
@@ -103,10 +109,22 @@ impl Cluster {
         self.edges[edge].addr
     }
 
+    /// The admin API of an edge.
+    #[track_caller]
+    pub fn api(&self, edge: usize) -> Api {
+        self.edges[edge].api()
+    }
+
+    /// The admin API of an origin.
+    #[track_caller]
+    pub fn origin_api(&self, origin: usize) -> Api {
+        self.origins[origin].api()
+    }
+
     /// Runs an operator's command at the first edge. Spaces separate the arguments.
     #[track_caller]
     pub fn cli(&self, line: &str) -> Finished {
-        self.cli_at(&self.edges[0].api(), line)
+        self.cli_at(&self.api(0), line)
     }
 
     /// The output of an operator's command at this admin port. The command must succeed.

@@ -78,9 +78,7 @@ fn a_kicked_hls_viewer_stays_out_for_a_while_and_a_ban_ends_its_neighbours() {
 
 #[test]
 fn a_refused_network_reaches_no_route() {
-    let site = Cluster::plan(1, 1)
-        .with("[access]\nrefuse = ['127.0.0.1']")
-        .start();
+    let site = Cluster::plan(1, 1).start_with("[access]\nrefuse = ['127.0.0.1']");
     let token = [format!("Authorization: Bearer {TOKEN}")];
     for (method, path) in [
         ("GET", "/selvage/admin/"),

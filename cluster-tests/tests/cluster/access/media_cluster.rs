@@ -66,8 +66,8 @@ impl MediaCluster {
         );
         let admin = ports::any();
         let args = [&edge.args()[..], &["--admin", &admin]].concat();
-        let mut cluster = Cluster::start_configured(1, &origin.args(), 1, &args);
-        let admin = cluster.edges[0].process.listening("edge-0", "admin");
+        let cluster = Cluster::start_configured(1, &origin.args(), 1, &args);
+        let admin = cluster.edges[0].listener("admin");
         // The publisher has another address than the clients, so that their ban does not end the stream.
         let bridge = bridge::from_elsewhere(cluster.edges[0].addr);
         let publisher = publish(Fixture::H264, &format!("rtmp://{bridge}/live?ok=1/a"));
@@ -116,9 +116,8 @@ impl MediaCluster {
         Edge::write(&config, &folder, settings);
         let any = ports::any();
         let more = [&config.args()[..], &["--rtmps", &any, "--tls-self-signed"]].concat();
-        let mut node = Node::edge(number, &[self.cluster.origins[0].addr], &more);
-        let [rtmps, rtmfp, srt] =
-            ["rtmps", "rtmfp", "srt"].map(|what| node.process.listening(&node.id, what));
+        let node = Node::edge(number, &[self.cluster.origins[0].addr], &more);
+        let [rtmps, rtmfp, srt] = ["rtmps", "rtmfp", "srt"].map(|what| node.listener(what));
         until("the edge has a link", SOON, || node.links() >= 1);
         Edge {
             node,

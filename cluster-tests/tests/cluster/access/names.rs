@@ -84,8 +84,8 @@ fn a_region_does_not_pull_a_refused_stream_under_another_name() {
     until("the allowed stream is pulled", PLAYER, || {
         viewer.count() > 5
     });
-    let jobs = region.origins[0]
-        .api()
+    let jobs = region
+        .origin_api(0)
         .until("/jobs", |it| len(&it["rules"][0]["jobs"]) > 0);
     assert_eq!(len(&jobs["rules"][0]["jobs"]), 1, "{jobs}");
 }

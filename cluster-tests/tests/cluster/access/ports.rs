@@ -23,8 +23,8 @@ fn a_missing_or_doubled_host_is_refused_at_every_port() {
         (edge.addr, "/live/a/none.m4s", 404),
         (edge.http, "/livez", 200),
         (origin.http, "/livez", 200),
-        (site.edges[0].api().addr, "/", 200),
-        (site.origins[0].api().addr, "/", 200),
+        (site.api(0).addr, "/", 200),
+        (site.origin_api(0).addr, "/", 200),
     ] {
         for (version, hosts, status) in [
             ("1.1", "Host: a\r\n", usual),
@@ -123,7 +123,7 @@ mod timed {
     #[test]
     fn followers_and_strangers_leave_room_for_the_administrator_and_for_probes() {
         let site = Cluster::plan(1, 1).start();
-        let api = &site.origins[0].api();
+        let api = &site.origin_api(0);
         let followers: Vec<_> = (0..SLOTS).map(|_| follow(api.addr, READ_TOKEN)).collect();
         in_time("a command beside followers", || api.must("GET /keys"));
         in_time("the administrator's follower", || follow(api.addr, TOKEN));

@@ -65,8 +65,7 @@ fn a_forwarded_request_or_a_foreign_host_name_is_not_local() {
 
 #[test]
 fn clients_on_this_machine_need_a_key_if_the_loopback_is_not_trusted() {
-    let settings = Settings::new("access.trust_loopback = false");
-    let cluster = Cluster::start_with(1, 1, &settings.args());
+    let cluster = Cluster::with_config(1, "", 1, "access.trust_loopback = false");
     assert_eq!(publish(cluster.edges[0].addr, "a"), REFUSED);
 }
 
@@ -211,14 +210,11 @@ mod needs_system {
             Settings::new("listen.trusted_proxies = ['127.0.0.0/8']"),
             ports::any(),
         );
-        let mut cluster =
+        let cluster =
             Cluster::start_with(1, 1, &[&settings.args()[..], &["--admin", &admin]].concat());
         let untrusting =
             selvage_cluster_tests::lab::cluster::Node::edge(1, &[cluster.origins[0].addr], &[]);
-        let (edge, admin) = (
-            cluster.edges[0].addr,
-            cluster.edges[0].process.listening("edge-0", "admin"),
-        );
+        let (edge, admin) = (cluster.edges[0].addr, cluster.edges[0].listener("admin"));
         let operate = |path: &str, body: serde_json::Value| {
             let request = Request::new("POST", path).body(body.to_string().as_bytes());
             let response = request.send(admin);

@@ -7,15 +7,6 @@ use selvage_cluster_tests::lab::peer::{program, publish};
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, tier, until};
 
-/// A cluster with these rules at all edges.
-fn guarded(edges: usize, rules: &str) -> (Cluster, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, rules).unwrap();
-    let cluster = Cluster::start_with(3, edges, &["--config", config.to_str().unwrap()]);
-    (cluster, folder)
-}
-
 /// FFmpeg plays until it is stopped, and counts pictures.
 fn play(url: &str) -> Process {
     let mut ffmpeg = program("ffmpeg", "ffmpeg");
@@ -43,7 +34,7 @@ fn refused(mut viewer: Process) {
 #[test]
 fn a_key_has_one_place_over_all_edges_and_gives_it_to_the_next_client() {
     let rules = "[http]\nstreams = true\n[[access.allow]]\nmay = ['play']\nkey = 's3cret-club'\nat_once = 1\n";
-    let (cluster, _config) = guarded(2, rules);
+    let cluster = Cluster::with_config(3, "", 2, rules);
     let at = |edge: usize| cluster.edges[edge].addr;
     let _publisher = publish(Fixture::H264, &format!("rtmp://{}/live/a", at(0)));
     let rtmp = |edge: usize| format!("rtmp://{}/live/a?key=s3cret-club", at(edge));
@@ -75,7 +66,7 @@ fn a_key_has_one_place_over_all_edges_and_gives_it_to_the_next_client() {
 #[test]
 fn a_publisher_that_sends_more_than_it_may_is_closed_with_the_reason() {
     let rules = "[[access.allow]]\nmay = ['publish']\nfrom = ['127.0.0.0/8']\nbitrate = '10k'\n";
-    let (cluster, _config) = guarded(1, rules);
+    let cluster = Cluster::with_config(3, "", 1, rules);
     let url = format!("rtmp://{}/live/a", cluster.edges[0].addr);
     let mut publisher = publish(Fixture::H264, &url);
     until("the publisher is closed", PLAYER, || {
@@ -95,7 +86,7 @@ mod timed {
     #[test]
     fn a_client_that_does_not_answer_gives_up_its_place_within_seconds() {
         let rules = "[[access.allow]]\nmay = ['play']\nkey = 's3cret-club'\nat_once = 1\n";
-        let (cluster, _config) = guarded(2, rules);
+        let cluster = Cluster::with_config(3, "", 2, rules);
         let join = |edge: usize| {
             let mut raw = Raw::connect(cluster.edges[edge].addr, "live").unwrap();
             let stream = raw.create_stream().unwrap();

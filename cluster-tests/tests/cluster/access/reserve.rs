@@ -62,12 +62,7 @@ impl Full {
     }
 
     fn is_published(&self, name: &str) -> bool {
-        self.site.edges[0]
-            .api()
-            .ask(&format!("GET /streams/live/{name}"))
-            .1["seconds"]
-            .as_u64()
-            >= Some(1)
+        self.site.api(0).ask(&format!("GET /streams/live/{name}")).1["seconds"].as_u64() >= Some(1)
     }
 
     /// Opens far more connections than the reserve has: silent ones, unfinished requests, and RTMP clients that do nothing.

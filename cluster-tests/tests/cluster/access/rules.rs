@@ -219,8 +219,8 @@ fn an_encoder_logs_in_with_user_and_password() {
 #[test]
 fn an_operator_disconnects_a_publisher_and_keeps_it_out() {
     let guarded = Guarded::start(&format!("[admin]\nlisten = '{}'\n", ports::any()), &[]);
-    let mut edge = guarded.cluster.edges.into_iter().next().unwrap();
-    let admin = edge.process.listening(&edge.id, "admin").to_string();
+    let edge = guarded.cluster.edges.into_iter().next().unwrap();
+    let admin = edge.listener("admin").to_string();
     let kick = |time: &str| {
         let kick = Process::selvage("kick", ["kick", "live/a", "--admin", &admin, "--for", time]);
         kick.wait(SOON)
@@ -436,10 +436,8 @@ mod needs_system {
     #[test]
     fn a_login_may_reach_three_edges() {
         let folder = tempfile::tempdir().unwrap();
-        let config = folder.path().join("edge.toml");
         let rules = "[[access.allow]]\nmay = ['publish']\nuser = 'amy'\npassword = 's3cret'\n";
-        std::fs::write(&config, rules).unwrap();
-        let cluster = Cluster::start_with(1, 3, &["--config", config.to_str().unwrap()]);
+        let cluster = Cluster::with_config(1, "", 3, rules);
         let port = ports::free(1)[0];
         let mut text = format!(
             "defaults\n mode tcp\n timeout connect 5s\n timeout client 60s\n timeout server 60s\n\

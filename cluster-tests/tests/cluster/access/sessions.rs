@@ -226,7 +226,7 @@ fn an_edge_that_reaches_only_a_cut_off_origin_accepts_no_revoked_key() {
     let any = ports::any();
     let mut cluster =
         Cluster::start_with(3, 1, &[&settings.args()[..], &["--admin", &any]].concat());
-    let admin = cluster.edges[0].process.listening("edge-0", "admin");
+    let admin = cluster.edges[0].listener("admin");
     let operate = |method, path: &str, body: &str| {
         let request = Request::new(method, path).body(body.as_bytes());
         until_costly(path, PLAYER, || {

@@ -1,15 +1,15 @@
 //! Large commands of clients that do not publish take turns, so live media does not wait for them.
 
 mod timed {
+    use selvage_cluster_tests::lab::Cluster;
     use selvage_cluster_tests::lab::raw::amf::{Amf, bytes};
     use selvage_cluster_tests::lab::raw::{Raw, kind};
-    use selvage_cluster_tests::lab::{Cluster, Settings};
 
     #[test]
     fn a_publisher_is_read_before_a_thousand_large_commands_that_came_earlier() {
         selvage_cluster_tests::lab::process::allow_many_files();
-        let settings = Settings::new("shards = 1\nlimits.connect_time = '1h'");
-        let mut cluster = Cluster::start_with(1, 1, &settings.args());
+        let settings = "shards = 1\nlimits.connect_time = '1h'";
+        let mut cluster = Cluster::with_config(1, "", 1, settings);
         let edge = cluster.edges[0].addr;
         let mut publisher = Raw::connect(edge, "live").unwrap();
         let stream = publisher.create_stream().unwrap();

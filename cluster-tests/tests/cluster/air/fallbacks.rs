@@ -62,7 +62,7 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     let viewers = names.map(|name| Viewer::play(site.public(0), "live", name));
     for name in names {
         site.until_fallback_is_ready(&format!("live/{name}"));
-        until_on_air(&site.edges[0].api(), &format!("live/{name}"), "main");
+        until_on_air(&site.api(0), &format!("live/{name}"), "main");
     }
     encoders[..2].iter_mut().for_each(Process::kill);
     encoders[2..].iter_mut().for_each(Process::terminate);
@@ -74,18 +74,15 @@ fn a_file_and_a_stream_need_no_ffmpeg_and_end_after_their_time_or_a_kick() {
     until_ended(file);
     until_ended(ended);
     assert_eq!([file, ended].map(has_fallback), [true, false]);
-    site.edges[0].api().until("/problems", |it| {
+    site.api(0).until("/problems", |it| {
         let mut all = it["problems"].as_array().unwrap().iter();
         all.any(|it| it["code"] == "publisher_lost" && it["subject"]["name"] == "live/file")
     });
     for (name, viewer) in [("relay", relay), ("after", after)] {
         until("the fallback arrives", PLAYER, || has_fallback(viewer));
-        let stream = until_on_air(&site.edges[0].api(), &format!("live/{name}"), "fallback");
+        let stream = until_on_air(&site.api(0), &format!("live/{name}"), "fallback");
         let ban = json!({"client": stream["publisher"]["id"], "seconds": 60});
-        assert_eq!(
-            site.edges[0].api().ask(&format!("POST /kicks {ban}")).0,
-            409
-        );
+        assert_eq!(site.api(0).ask(&format!("POST /kicks {ban}")).0, 409);
         site.cli(&format!("kick live/{name}")).well("kick");
         until_ended(viewer);
     }
@@ -104,34 +101,33 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
     )
     .wait(PLAYER)
     .well("ffmpeg");
-    let mut site = Cluster::plan(1, 2)
-        .with(&format!("{}images = {:?}\n", with_ffmpeg(), folder.path()))
-        .start();
+    let mut site =
+        Cluster::plan(1, 2).start_with(&format!("{}images = {:?}\n", with_ffmpeg(), folder.path()));
     site.cli("fallback add live/a --image brb.png --name slate")
         .well("fallback add");
     let mut first = publish(&site.url(0, "live", "a"));
-    until_on_air(&site.edges[0].api(), "live/a", "main");
+    until_on_air(&site.api(0), "live/a", "main");
     let worker =
         usize::from(site.until_job("slate", |it| it["state"] == "idle")["edge"] == "edge-1");
     let other = 1 - worker;
     until_viewers_are_told(&site, other, false);
     first.kill();
-    until_on_air(&site.edges[other].api(), "live/a", "fallback");
+    until_on_air(&site.api(other), "live/a", "fallback");
     until_viewers_are_told(&site, other, true);
     let (viewer, began) = (
         Viewer::play(site.public(other), "live", "a"),
         Instant::now(),
     );
     let _encoder = publish(&site.url(worker, "live", "a"));
-    until_on_air(&site.edges[other].api(), "live/a", "main");
+    until_on_air(&site.api(other), "live/a", "main");
     until_viewers_are_told(&site, other, false);
 
     site.edges[worker].process.kill();
-    until_on_air(&site.edges[other].api(), "live/a", "fallback");
+    until_on_air(&site.api(other), "live/a", "fallback");
     until_viewers_are_told(&site, other, true);
     // The interval is known only after the second key frame, which is later than the frame rate.
     let video = json!({"codec": "H.264", "width": 160, "height": 96, "frame_rate": 25.0, "key_frame_interval_ms": 2_000});
-    until_stream(&site.edges[other].api(), "live/a", |it| {
+    until_stream(&site.api(other), "live/a", |it| {
         it["source"] == "fallback" && it["video"] == video
     });
     until("no FFmpeg runs", PLAYER, || site.children().is_empty());
@@ -153,7 +149,7 @@ fn an_image_gets_the_format_of_the_encoder_and_outlasts_the_edge_of_both() {
     assert!(shown.video.len() >= 70 && shown.audio.len() >= 120);
 
     let _returned = publish(&site.url(other, "live", "a"));
-    until_stream(&site.edges[other].api(), "live/a", |it| {
+    until_stream(&site.api(other), "live/a", |it| {
         it["source"] == "main" && len(&it["standby"]) == 0
     });
     until_more(&viewer);
@@ -223,11 +219,11 @@ fn the_clips_of_phones_are_on_air_as_ffmpeg_shows_them() {
     let mut encoders = names.map(|name| publish(&site.url(0, "live", name)));
     for (name, encoder) in names.iter().zip(&mut encoders) {
         site.until_fallback_is_ready(&format!("live/{name}"));
-        until_on_air(&site.edges[0].api(), &format!("live/{name}"), "main");
+        until_on_air(&site.api(0), &format!("live/{name}"), "main");
         encoder.kill();
     }
     for name in names {
-        let stream = until_on_air(&site.edges[0].api(), &format!("live/{name}"), "fallback");
+        let stream = until_on_air(&site.api(0), &format!("live/{name}"), "fallback");
         assert_eq!(stream["video"]["codec"], "H.264");
         let (wanted, url) = (areas(&at(name)), site.url(0, "live", name));
         until_ok(PLAYER, || {
@@ -244,15 +240,13 @@ fn the_clips_of_phones_are_on_air_as_ffmpeg_shows_them() {
 #[test]
 fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
     let rule = "[[fallback]]\nstreams = 'live/a'\nstream = 'live/other'\n";
-    let site = Cluster::plan(1, 1)
-        .with(&format!("{}{rule}", with_ffmpeg()))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&format!("{}{rule}", with_ffmpeg()));
     let (viewer, began) = (Viewer::play(site.public(0), "live", "a"), Instant::now());
     let mut encoder = publish(&site.url(0, "live", "a"));
     site.until_fallback_is_ready("live/a");
-    until_on_air(&site.edges[0].api(), "live/a", "main");
+    until_on_air(&site.api(0), "live/a", "main");
     let until_fallback = |is_neutral: bool| {
-        until_stream(&site.edges[0].api(), "live/a", |it| {
+        until_stream(&site.api(0), "live/a", |it| {
             let width = it["video"]["width"].as_u64();
             it["source"] == "fallback" && width.is_some_and(|it| (it == 160) == is_neutral)
         });
@@ -269,18 +263,16 @@ fn the_neutral_image_stands_in_while_the_other_stream_is_absent() {
 
 #[test]
 fn the_fallback_stays_on_air_without_a_majority() {
-    let mut site = Cluster::plan(3, 1)
-        .with(&format!(
-            "{}[[fallback]]\nstreams = 'live/*'\n",
-            with_ffmpeg()
-        ))
-        .start();
+    let mut site = Cluster::plan(3, 1).start_with(&format!(
+        "{}[[fallback]]\nstreams = 'live/*'\n",
+        with_ffmpeg()
+    ));
     let viewer = Viewer::play(site.public(0), "live", "a");
     let mut encoder = publish(&site.url(0, "live", "a"));
     site.until_fallback_is_ready("live/a");
-    until_on_air(&site.edges[0].api(), "live/a", "main");
+    until_on_air(&site.api(0), "live/a", "main");
     encoder.kill();
-    let carrier = until_on_air(&site.edges[0].api(), "live/a", "fallback")["origin"].clone();
+    let carrier = until_on_air(&site.api(0), "live/a", "fallback")["origin"].clone();
     for origin in site.origins.iter_mut().filter(|it| carrier != it.id) {
         origin.process.kill();
     }

@@ -66,8 +66,7 @@ fn hls_continues_its_times_after_a_reconnect_and_the_previous_release_serves_the
             peer::publish(Fixture::H264, &url)
         };
         let epoch =
-            until_stream(&site.edges[0].api(), "live/a", |it| it["source"] == "main")["epoch"]
-                .clone();
+            until_stream(&site.api(0), "live/a", |it| it["source"] == "main")["epoch"].clone();
         edges
             .iter()
             .for_each(|edge| Listing::default().follow(*edge, "/live/a/", is_of(&epoch)));
@@ -85,9 +84,7 @@ fn hls_continues_its_times_after_a_reconnect_and_the_previous_release_serves_the
             files.push(first);
         }
         encoder.kill();
-        site.edges[0]
-            .api()
-            .until("/overview", |it| it["streams"] == 0);
+        site.api(0).until("/overview", |it| it["streams"] == 0);
     }
     let all: Vec<_> = listing.0.values().collect();
     // The first `tfdt` of a segment is that of its video, in milliseconds.
@@ -148,7 +145,7 @@ fn the_broadcast_stays_on_air() -> Duration {
     let folder = tempfile::tempdir().unwrap();
     let plan = Cluster::plan(1, 2).with(&format!("{}{}{rules}", with_ffmpeg(), pushes.concat()));
     let site = with_file(folder.path(), &Fixture::H264.path(), plan);
-    let (api, edge) = (&site.origins[0].api(), site.public(1));
+    let (api, edge) = (&site.origin_api(0), site.public(1));
     let url = format!("http://{edge}/live/rec/index.m3u8");
     let mut browser = browse(&format!("const [edge, url] = ['{edge}', '{url}'];{HLS_JS}"));
     until_said(&mut browser, "opened");

@@ -16,8 +16,8 @@ fn plan(edges: usize) -> Plan {
 
 #[test]
 fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
-    let site = plan(2).with("[jobs]\nhosts = ['*']\n").start();
-    let (srt, rtmfp, api) = (site.srt(1), site.rtmfp(0), site.origins[0].api());
+    let site = plan(2).start_with("[jobs]\nhosts = ['*']\n");
+    let (srt, rtmfp, api) = (site.srt(1), site.rtmfp(0), site.origin_api(0));
     let (viewer, began) = (Viewer::play(site.public(1), "live", "a"), Instant::now());
     let on_air = |priority: u64, protocol: &str| {
         let stream = until_stream(&api, "live/a", |it| it["publisher"]["priority"] == priority);
@@ -76,7 +76,7 @@ fn rtmp_srt_rtmfp_and_a_pull_take_turns_by_their_priorities() {
 fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
     let site = plan(2).start();
     let edge_on_air = |edge: &str| {
-        until_stream(&site.origins[0].api(), "live/a", |it| {
+        until_stream(&site.origin_api(0), "live/a", |it| {
             it["edge"] == edge
                 && len(&it["standby"]) == 1
                 && it["publisher"]["seconds"].as_u64() >= Some(2)
@@ -88,14 +88,12 @@ fn a_standby_with_the_same_token_replaces_a_stalled_publisher_and_stays() {
     first.set(State::Silent);
     let seconds = edge_on_air("edge-1")["seconds"].as_u64().unwrap();
     first.set(State::Healthy);
-    let later = until_stream(&site.origins[0].api(), "live/a", |it| {
+    let later = until_stream(&site.origin_api(0), "live/a", |it| {
         it["standby"][0]["seconds"].as_u64() > Some(seconds + 5)
     });
     assert_eq!(later["edge"], "edge-1");
     drop(second);
-    until_stream(&site.origins[0].api(), "live/a", |it| {
-        it["edge"] == "edge-0"
-    });
+    until_stream(&site.origin_api(0), "live/a", |it| it["edge"] == "edge-0");
 }
 
 /// Freezes the edge of the main encoder, and returns how long a viewer waits for the backup.
@@ -106,15 +104,13 @@ fn pause_without_the_main_edge(origin_keys: &str) -> Duration {
     let _main = Camera::start(site.public(0), "a?priority=1");
     let _backup = Camera::start(site.public(1), "a?priority=2");
     let viewer = Viewer::play(site.public(1), "live", "a");
-    until_stream(&site.origins[0].api(), "live/a", |it| {
+    until_stream(&site.origin_api(0), "live/a", |it| {
         it["source"] == "main" && len(&it["standby"]) == 1
     });
     until_more(&viewer);
     let began = Instant::now();
     site.edges[0].process.freeze();
-    until_stream(&site.origins[0].api(), "live/a", |it| {
-        it["edge"] == "edge-1"
-    });
+    until_stream(&site.origin_api(0), "live/a", |it| it["edge"] == "edge-1");
     until_more(&viewer);
     longest_pause(&viewer, began)
 }

@@ -28,11 +28,9 @@ fn clients_are_sent_what_their_application_allows_and_learn_how_fast_that_is() {
         std::fs::create_dir_all(&app).unwrap();
         std::fs::write(app.join("main.asc"), script).unwrap();
     }
-    let config = folder.path().join("origin.toml");
     let apps = folder.path().join("apps");
-    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let cluster = Cluster::start_configured(1, &args, 1, &[]);
+    let config = format!("{APPS}folder = {apps:?}\n");
+    let cluster = Cluster::with_config(1, &config, 1, "");
     let edge = cluster.edges[0].addr;
 
     let _live = Live::publish(edge, "slow", "cam", Pace::default());

@@ -15,7 +15,7 @@ use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
 use selvage_cluster_tests::lab::{
-    Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Viewer, feed, http, until, until_some,
+    Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, feed, http, until, until_some,
 };
 
 use self::stage::{App, Case, folder_of};
@@ -195,8 +195,8 @@ fn a_multi_connection_is_one_client_also_after_its_edge_is_lost() {
         EVENTS,
         &folder.path().join("app"),
     );
-    let settings = Settings::new(&format!("{}folder = {:?}", super::APPS, folder.path()));
-    let mut cluster = Cluster::start_configured(1, &settings.args(), 2, &[]);
+    let settings = format!("{}folder = {:?}", super::APPS, folder.path());
+    let mut cluster = Cluster::with_config(1, &settings, 2, "");
     let urls = [0, 1].map(|edge| cluster.url(edge, "app", ""));
     let bob = Caller::connect(&urls[1], "bob");
     until("it is connected", SOON, || bob.has("connected"));

@@ -23,7 +23,7 @@ impl Operated {
             Cluster::start_configured(3, &config.args(), 2, &["--admin", &ports::any()]);
         let edge = &mut cluster.edges[0];
         Self {
-            admin: edge.process.listening(&edge.id, "admin"),
+            admin: edge.listener("admin"),
             cluster,
             folder: tempfile::tempdir().unwrap(),
         }

@@ -51,13 +51,10 @@ impl Room {
         std::fs::create_dir(folder.path().join("room")).unwrap();
         std::fs::write(folder.path().join("room/main.asc"), ROOM).unwrap();
         let settings = Settings::new(&format!("{APPS}folder = {:?}\n{settings}", folder.path()));
-        let mut cluster =
+        let cluster =
             Cluster::start_configured(origins, &settings.args(), 2, &["--admin", &ports::any()]);
         Self {
-            admin: cluster.edges[0]
-                .process
-                .listening("edge-0", "admin")
-                .to_string(),
+            admin: cluster.edges[0].listener("admin").to_string(),
             cluster,
             _files: (folder, settings),
         }

@@ -34,7 +34,7 @@ fn a_script_is_found_in_a_subfolder_in_an_archive_and_in_any_letter_case() {
         served.admits_only_amy(app);
     }
     let edge = &mut served.cluster.edges[0];
-    let admin = edge.process.listening(&edge.id, "admin").to_string();
+    let admin = edge.listener("admin").to_string();
     for (folder, name) in [("a", "deployed-a"), ("d", "deployed-d")] {
         let folder = served.path(folder);
         let folder = folder.to_str().unwrap();
@@ -73,7 +73,7 @@ fn an_origin_without_a_majority_lists_the_applications_in_its_own_log() {
     let mut cluster =
         Cluster::start_configured(3, &settings.args(), 1, &["--admin", &ports::any()]);
     let edge = &mut cluster.edges[0];
-    let admin = edge.process.listening(&edge.id, "admin").to_string();
+    let admin = edge.listener("admin").to_string();
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("main.asc"), SCRIPT).unwrap();
     let folder = folder.path().to_str().unwrap();

@@ -58,16 +58,13 @@ impl Administered {
         std::fs::create_dir_all(apps.join("chat")).unwrap();
         std::fs::write(apps.join("chat/main.asc"), CHAT).unwrap();
         std::fs::write(&users, USERS).unwrap();
-        let config = folder.path().join("origin.toml");
         let listen = ports::any();
         let text = format!(
             "{APPS}folder = {apps:?}\n[fms_admin]\nlisten = {listen:?}\nusers_file = {users:?}\n"
         );
-        std::fs::write(&config, text).unwrap();
-        let args = ["--config", config.to_str().unwrap()];
-        let mut cluster = Cluster::start_configured(origins, &args, edges, &[]);
+        let mut cluster = Cluster::with_config(origins, &text, edges, "");
         let ports = cluster.origins.iter_mut();
-        let ports = ports.map(|origin| origin.process.listening(&origin.id, "fms_admin"));
+        let ports = ports.map(|origin| origin.listener("fms_admin"));
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("peers/collector.py");
         let mut python = program("python3", "python3");
         python.args(["-c", AGAIN_AND_AGAIN]).arg(script);

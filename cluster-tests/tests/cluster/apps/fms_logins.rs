@@ -19,7 +19,7 @@ fn start() -> (Cluster, SocketAddr, [Settings; 2]) {
     ));
     let mut cluster = Cluster::start_configured(1, &settings.args(), 0, &[]);
     let origin = &mut cluster.origins[0];
-    let port = origin.process.listening(&origin.id, "fms_admin");
+    let port = origin.listener("fms_admin");
     (cluster, port, [users, settings])
 }
 

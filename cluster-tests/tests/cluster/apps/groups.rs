@@ -47,13 +47,11 @@ fn a_script_talks_to_members_and_exchanges_streams_with_them() {
     let app = folder.path().join("apps/hall");
     std::fs::create_dir_all(&app).unwrap();
     std::fs::write(app.join("main.asc"), HALL.replace("SPEC", spec)).unwrap();
-    let config = folder.path().join("origin.toml");
     let apps = folder.path().join("apps");
-    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(1, &args, 2, &[]);
+    let config = format!("{APPS}folder = {apps:?}\n");
+    let mut cluster = Cluster::with_config(1, &config, 2, "");
     let edge = &mut cluster.edges[1];
-    let door = edge.process.listening(&edge.id, "rtmfp");
+    let door = edge.listener("rtmfp");
     let member = |words: &[&str], file: &Path, name: &str| {
         let mut command = selvage();
         command.args(words).arg(file).args(["--group", spec]);

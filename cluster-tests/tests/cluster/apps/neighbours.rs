@@ -83,7 +83,7 @@ fn start() -> Served {
     let mut cluster = Cluster::start_configured(1, &config, 2, &["--admin", &ports::any()]);
     let edge = &mut cluster.edges[0];
     Served {
-        admin: edge.process.listening(&edge.id, "admin").to_string(),
+        admin: edge.listener("admin").to_string(),
         cluster,
         _folder: folder,
     }

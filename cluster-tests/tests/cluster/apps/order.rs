@@ -1,9 +1,9 @@
 //! What an application has seen is the same with and without the loss of its origin.
 
 use selvage_cluster_tests::lab::caller::Caller;
-use selvage_cluster_tests::lab::{Cluster, SOON, until};
+use selvage_cluster_tests::lab::{SOON, until};
 
-use super::APPS;
+use super::with_scripts;
 
 /// Keeps what is said, once each.
 const SCRIPT: &str = "
@@ -30,15 +30,7 @@ const WORDS: usize = 24;
 
 /// What the application has kept. Its origin is killed in the middle, if that is wanted.
 fn said(is_killed: bool) -> String {
-    let folder = tempfile::tempdir().unwrap();
-    let app = folder.path().join("apps/chat");
-    std::fs::create_dir_all(&app).unwrap();
-    std::fs::write(app.join("main.asc"), SCRIPT).unwrap();
-    let config = folder.path().join("origin.toml");
-    let apps = folder.path().join("apps");
-    std::fs::write(&config, format!("{APPS}folder = {apps:?}\n")).unwrap();
-    let config = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(3, &config, 3, &[]);
+    let mut cluster = with_scripts(3, 3, &[("chat", SCRIPT)], "", "");
     let callers = [0, 1, 2].map(|edge| {
         let url = format!("rtmp://{}/chat", cluster.edges[edge].addr);
         let caller = Caller::connect(&url, "x");

@@ -16,7 +16,7 @@ const EDGES: usize = 3;
 fn start() -> Cluster {
     let apps = Path::new(env!("CARGO_MANIFEST_DIR")).join("../apps");
     let config = format!("{APPS}folder = {apps:?}");
-    Cluster::start_in(tempfile::tempdir().unwrap(), 3, &config, EDGES, "")
+    Cluster::with_config(3, &config, EDGES, "")
 }
 
 /// Kills the origin that runs the only application.

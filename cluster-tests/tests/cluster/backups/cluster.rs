@@ -37,9 +37,9 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paused_pushes() {
-    let mut site = Cluster::plan(3, 1).with("[jobs]\nhosts = ['*']\n").start();
+    let mut site = Cluster::plan(3, 1).start_with("[jobs]\nhosts = ['*']\n");
     let (folder, edge) = (site.folder.path().display().to_string(), site.public(0));
-    let api = site.edges[0].api();
+    let api = site.api(0);
     let destination = TcpListener::bind((ports::host(), 0)).unwrap();
     destination.set_nonblocking(true).unwrap();
     let url = format!("rtmp://{}/live/x", destination.local_addr().unwrap());
@@ -87,7 +87,7 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
             it.go_on(1);
             Viewer::play(edge, "live", &it.name)
         });
-        let first = back_up(&site.origins[1].api());
+        let first = back_up(&site.origin_api(1));
         assert_eq!(
             (&first["reused_segments"], &first["files"]),
             (&json!(0), &json!(1)),

@@ -252,14 +252,13 @@ fn an_origin_that_is_away_makes_a_backup_incomplete_and_loses_nothing() {
     let mut site = Cluster::plan(3, 1).origin_keys("record.copies = 1").start();
     numbered::record(site.public(0), "rec", "append", 1);
     let has_it = |it: &Node| !numbered::frames_below(&it.data()).is_empty();
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/recordings", |it| len(&it["recordings"]) == 1);
     let holder = site.origins.iter().position(has_it).unwrap();
     site.origins[holder].process.kill();
 
     let (api, folder) = (
-        &site.origins[(holder + 1) % 3].api(),
+        &site.origin_api((holder + 1) % 3),
         site.folder.path().display(),
     );
     api.until("/backup/streams", |it| len(&it["silent"]) == 1);

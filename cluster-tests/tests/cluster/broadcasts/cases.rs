@@ -16,20 +16,20 @@ use super::{create, frames_at, segments, send, until_off_air};
 fn show(site: &Cluster, session: u32) -> Value {
     let mut encoder = Manual::publish(site.public(0), "choir");
     encoder.send(session, 0..100);
-    let shown = site.edges[0]
-        .api()
+    let shown = site
+        .api(0)
         .until("/broadcasts/latest?stream=live/choir", |latest| {
             latest["state"] == "on_air"
         });
     encoder.finish();
-    until_off_air(&site.edges[0].api());
+    until_off_air(&site.api(0));
     shown["id"].clone()
 }
 
 #[test]
 fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
     let site = Cluster::plan(3, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     create(api, false);
     let check = show(&site, 1);
     site.command(api, &format!("broadcast visibility choir {check} Hidden"));
@@ -70,7 +70,7 @@ fn a_sound_check_is_hidden_and_deleted_without_the_show_that_follows() {
 #[test]
 fn a_trim_holds_for_files_segments_and_plays_and_can_be_undone() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     create(api, false);
     show(&site, 1);
     until("the edge has the recording", SOON, || {
@@ -107,7 +107,7 @@ fn a_trim_holds_for_files_segments_and_plays_and_can_be_undone() {
 #[test]
 fn the_audience_and_the_events_name_the_broadcast() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     let link = create(api, true);
     let mut encoder = Manual::publish(edge, "choir");
     send(&mut encoder, (edge, &link), 1, 0..100);
@@ -156,7 +156,7 @@ fn the_live_window_of_a_deleted_private_channel_is_not_that_of_its_successor() {
 /// `open` makes the channel public, and may end the rehearsal's publish.
 fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
     let site = Cluster::plan(1, 2).start();
-    let link = create(&site.edges[0].api(), true);
+    let link = create(&site.api(0), true);
     let get = |edge: usize, file: &str| {
         http::get_bytes(site.public(edge), &format!("/live/choir/{file}")).unwrap_or_default()
     };
@@ -171,7 +171,7 @@ fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
     let rehearsal = listed(0, &link);
     assert!(!rehearsal.is_empty());
     let mut encoder = Some(encoder);
-    open(&site.edges[0].api(), &mut encoder);
+    open(&site.api(0), &mut encoder);
     let mut encoder = encoder.unwrap_or_else(|| Manual::publish(site.public(0), "choir"));
 
     let is_over = AtomicBool::new(false);
@@ -207,13 +207,12 @@ fn check_live_window(open: impl FnOnce(&Api, &mut Option<Manual>)) {
 #[test]
 fn players_that_join_after_the_channel_has_opened_get_no_earlier_frame() {
     let site = Cluster::plan(1, 2).start();
-    let link = create(&site.edges[0].api(), true);
+    let link = create(&site.api(0), true);
     let mut encoder = Manual::publish(site.public(0), "choir");
     // Only the first edge has the stream.
     let _invited = Viewer::play(site.public(0), "live", &format!("choir?{link}"));
     send(&mut encoder, (site.public(0), &link), 1, 0..95);
-    site.edges[0]
-        .api()
+    site.api(0)
         .must(r#"POST /channels/choir {"private":false}"#);
 
     let is_over = AtomicBool::new(false);
@@ -233,7 +232,7 @@ fn players_that_join_after_the_channel_has_opened_get_no_earlier_frame() {
                 frames_in(&all)[0]
             })
         });
-        site.edges[0].api().until("/streams/live/choir", |it| {
+        site.api(0).until("/streams/live/choir", |it| {
             it["viewers"].as_u64() >= Some(5)
         });
         scope.spawn(|| {

@@ -167,7 +167,7 @@ fn a_private_channel_leaves_an_edge_whose_connections_are_refused() {
 #[test]
 fn live_hls_drops_the_last_segments_of_a_broadcast_that_is_closed_afterwards() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.origins[0].api(), site.public(0));
+    let (api, edge) = (&site.origin_api(0), site.public(0));
     create(api, false);
     let get = |name: &str| {
         Request::new("GET", &format!("/live/choir/{name}"))
@@ -232,12 +232,12 @@ fn live_hls_drops_a_broadcast_that_was_closed_on_air_when_its_encoder_goes() {
 fn a_player_loses_the_segment_that_it_has_loaded() {
     for change in [HIDE, ERASE] {
         let site = Cluster::plan(1, 1).start();
-        record(&site.origins[0].api(), site.public(0));
+        record(&site.origin_api(0), site.public(0));
         let mut player = NetStream::connect(site.public(0));
         player.say("play", &[Amf::text("choir"), Amf::Number(0.0)]);
         player.until("Play.Start");
         player.picture();
-        site.origins[0].api().must(change);
+        site.origin_api(0).must(change);
         player.until("Play.Failed");
     }
 }
@@ -245,7 +245,7 @@ fn a_player_loses_the_segment_that_it_has_loaded() {
 #[test]
 fn a_resumed_download_gets_no_frame_that_was_trimmed_meanwhile() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.origins[0].api(), site.public(0));
+    let (api, edge) = (&site.origin_api(0), site.public(0));
     record(api, edge);
     let file = || Request::new("GET", &format!("{RECORDING}.flv"));
     let whole = file().send(edge).unwrap();
@@ -296,7 +296,7 @@ mod needs_system {
     #[test]
     fn a_folder_that_is_listed_slowly_delays_viewers_and_is_a_problem() {
         let site = Cluster::plan(1, 1).start();
-        let (api, edge, origin) = (&site.origins[0].api(), site.public(0), &site.origins[0]);
+        let (api, edge, origin) = (&site.origin_api(0), site.public(0), &site.origins[0]);
         let link = create(api, false);
         let mut encoder = Manual::publish(edge, "choir");
         send(&mut encoder, (edge, &link), 1, 0..FRAMES);

@@ -39,7 +39,7 @@ impl Show {
             plan.tables = format!("[access.tokens]\nkey_file = {file:?}\nabout = ['play']\n");
         }
         let site = plan.start();
-        let api = &site.edges[0].api();
+        let api = &site.api(0);
         let created = api.must(r#"POST /channels {"name":"main","chat":true,"record":true}"#);
         api.must(&format!("POST /channels/main {settings}"));
         let key = created["key"].as_str().unwrap().to_owned();
@@ -55,7 +55,7 @@ impl Show {
     }
 
     fn api(&self) -> Api {
-        self.site.edges[0].api()
+        self.site.api(0)
     }
 
     fn preview(&self) -> String {

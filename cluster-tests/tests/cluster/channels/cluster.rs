@@ -77,7 +77,7 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
         .start();
     let turn = Cell::new(0);
     let next = || turn.replace(turn.get() + 1) % 2;
-    let (api, edge) = (|| site.edges[next()].api(), || site.public(next()));
+    let (api, edge) = (|| site.api(next()), || site.public(next()));
 
     let created = api().must(r#"POST /channels {"name":"main","record":true}"#);
     assert_eq!(texts(edge(), "")["title"], "");
@@ -228,7 +228,7 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
 #[test]
 fn texts_and_posters_have_limits_and_cannot_run_script() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     let script = "\"></title><script>alert(1)</script>";
     let settings =
         json!({"name": "main", "title": script, "description": script, "off_air_text": script});
@@ -291,7 +291,7 @@ fn texts_and_posters_have_limits_and_cannot_run_script() {
 #[test]
 fn an_edge_of_the_previous_release_keeps_a_private_channel_closed() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     api.must(r#"POST /channels {"name":"main","private":true}"#);
     let link = query_of(&api.must("POST /channels/main/links {}"));
     numbered::record(edge, "main", "append", 1);

@@ -10,8 +10,7 @@ use super::server::run;
 
 fn start(folder: &Path, config: &str) -> Server {
     let config = format!("access.trust_loopback = true\n{config}");
-    fs::write(folder.join("selvage.toml"), config).unwrap();
-    Server::start(folder)
+    Server::in_folder(folder).config(&config).start()
 }
 
 /// Publishes a session, and waits until the recording has the sessions `expected`.

@@ -20,7 +20,7 @@ fn site(settings: &Value) -> (Cluster, String) {
     let site = Cluster::plan(1, 2)
         .edge_keys(&format!("jobs.hosts = ['{host}']"))
         .start();
-    let api = &site.edges[0].api();
+    let api = &site.api(0);
     let created = api.must(r#"POST /channels {"name":"main","record":true}"#);
     api.must(&format!("POST /channels/main {settings}"));
     let destination = json!({"name": "copy", "url": site.url(1, "live", "copy")});
@@ -51,7 +51,7 @@ fn broadcasts(api: &Api) -> Vec<Value> {
 
 fn rehearse_and_go_live(visibility: &str) {
     let (site, key) = site(&json!({"private": visibility == "private", "rehearsal": true}));
-    let (api, edge) = (&site.edges[1].api(), site.public(1));
+    let (api, edge) = (&site.api(1), site.public(1));
     let link = query_of(&api.must("POST /channels/main/links {}"));
     let guest = if visibility == "private" {
         link.as_str()
@@ -150,7 +150,7 @@ fn only_previews_get_the_rehearsal_of_a_private_channel() {
 #[test]
 fn a_destination_that_is_off_gets_nothing_and_keeps_its_key() {
     let (site, key) = site(&json!({}));
-    let api = &site.edges[0].api();
+    let api = &site.api(0);
     let switch = |is_on: bool| {
         api.must(&format!(
             r#"POST /channels/main/destinations/copy {{"on":{is_on}}}"#
@@ -332,7 +332,7 @@ fn upload(api: &Api, slot: &str, colour: &str, codec: &str) {
 #[test]
 fn the_poster_is_on_air_before_the_encoder_and_the_picture_after_its_loss() {
     let (site, key) = site(&json!({}));
-    let (api, edge) = (&site.edges[1].api(), site.public(1));
+    let (api, edge) = (&site.api(1), site.public(1));
     upload(api, "poster", "red", "mjpeg");
     api.must(r#"POST /channels/main/fallback {"picture":true}"#);
     let shown = api.must(r#"POST /channels/main {"starting_soon":true}"#);

@@ -28,14 +28,13 @@ fn add_named_edge(site: &Cluster) -> Node {
     fs::write(&config, keys).unwrap();
     let origin = site.origins[0].addr;
     let edge = Node::edge(1, &[origin], &["--config", config.to_str().unwrap()]);
-    site.origins[0]
-        .api()
+    site.origin_api(0)
         .until("/nodes", |it| it["publish_urls"] == json!(URLS));
     edge
 }
 
 fn tell(site: &Cluster, words: &str) -> Finished {
-    let flags = format!("--admin {} --token-file token", site.origins[0].api().addr);
+    let flags = format!("--admin {} --token-file token", site.origin_api(0).addr);
     run(site.folder.path(), &format!("{words} {flags}")).well(words)
 }
 
@@ -94,7 +93,7 @@ mod needs_system {
             env!("CARGO_MANIFEST_DIR"),
             "/tests/cluster/product/browser/urls.js"
         ));
-        let settings = json!({"admin": site.edges[0].api().addr, "token": TOKEN});
+        let settings = json!({"admin": site.api(0).addr, "token": TOKEN});
         let mut operator = browse(&format!(
             "await require({script})({{ browser, sees, told }}, {settings});"
         ));

@@ -5,7 +5,7 @@
 )]
 
 use selvage_cluster_tests::lab::raw::{Raw, dial, until_closed};
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Settings, Viewer, http, until};
+use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Viewer, http, until};
 
 #[test]
 fn a_node_is_ready_when_it_can_serve() {
@@ -28,8 +28,7 @@ fn a_node_is_ready_when_it_can_serve() {
 
 #[test]
 fn a_draining_edge_refuses_clients_and_ends_with_its_last_one() {
-    let config = Settings::new("drain_grace = '1h'\n");
-    let mut cluster = Cluster::start_with(1, 1, &config.args());
+    let mut cluster = Cluster::with_config(1, "", 1, "drain_grace = '1h'\n");
     let (rtmp, health) = (cluster.edges[0].addr, cluster.edges[0].http);
     let live = Live::publish(rtmp, "live", "a", Pace::default());
     let viewer = Viewer::play(rtmp, "live", "a");
@@ -56,10 +55,7 @@ fn a_draining_edge_refuses_clients_and_ends_with_its_last_one() {
 
 #[test]
 fn when_the_grace_time_is_over_connections_are_closed_with_a_status() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edge.toml");
-    std::fs::write(&file, "drain_grace = '1s'\n").unwrap();
-    let mut cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
+    let mut cluster = Cluster::with_config(1, "", 1, "drain_grace = '1s'\n");
     let rtmp = cluster.edges[0].addr;
     let mut idle = Raw::connect(rtmp, "live").unwrap();
     cluster.edges[0].process.terminate();

@@ -62,9 +62,8 @@ mod needs_system {
     fn a_lost_viewer_finds_the_public_channels_and_a_second_device_waits_for_the_first() {
         let rule = "[[access.allow]]\nmay = ['play']\non = 'live/cho*'\n\
             [[access.allow]]\nmay = ['play']\non = 'live/rec'\nkey = 'k'\nat_once = 1\n";
-        let site = Cluster::plan(1, 1).with(rule).start();
-        site.edges[0]
-            .api()
+        let site = Cluster::plan(1, 1).start_with(rule);
+        site.api(0)
             .must(r#"POST /channels {"name": "choir", "title": "<b>Choir</b>"}"#);
         let _encoder = publish(Fixture::H264, &site.url(0, "live", "rec"));
         let script = r##"

@@ -9,9 +9,7 @@ use serde_json::{Value, json};
 /// Two edges with `http.cdn`, and the channel `rec`. Returns the channel's key, too.
 fn site(settings: &Value) -> (Cluster, String) {
     let site = Cluster::plan(1, 2).edge_keys("http.cdn = true").start();
-    let created = site.edges[0]
-        .api()
-        .must(&format!("POST /channels {settings}"));
+    let created = site.api(0).must(&format!("POST /channels {settings}"));
     (site, created["key"].as_str().unwrap().to_owned())
 }
 
@@ -76,10 +74,9 @@ fn a_cache_may_keep_all_that_a_waiting_or_watching_page_asks_for() {
 #[test]
 fn only_public_channels_are_listed() {
     let (site, _) = site(&json!({"name": "rec", "title": "Choir"}));
-    site.edges[0]
-        .api()
+    site.api(0)
         .must(r#"POST /channels {"name": "board", "private": true}"#);
-    let link = site.edges[0].api().must("POST /channels/board/links {}");
+    let link = site.api(0).must("POST /channels/board/links {}");
     let listed = ask(
         &site,
         0,
@@ -92,7 +89,7 @@ fn only_public_channels_are_listed() {
 #[test]
 fn a_pass_opens_hls_of_its_channel_at_every_edge_and_nothing_else() {
     let (site, key) = site(&json!({"name": "rec", "private": true}));
-    let api = &site.edges[0].api();
+    let api = &site.api(0);
     api.must(r#"POST /channels {"name": "board", "private": true, "allow_cdn": true}"#);
     let query = |route: &str| {
         let issued = api.must(&format!("POST /channels/rec/{route} {{}}"));
@@ -174,11 +171,9 @@ fn beacons_at_any_edge_add_up_to_the_audience_and_its_stalls() {
         assert_eq!(post(number % 2, watching), 200);
         assert_eq!(post(number % 2, "chance=1&period=60"), 200);
     }
-    let counted = site.edges[0]
-        .api()
-        .until("/audience/latest?stream=live/rec", |it| {
-            it["peak"] == 30 && it["playback"].is_object()
-        });
+    let counted = site.api(0).until("/audience/latest?stream=live/rec", |it| {
+        it["peak"] == 30 && it["playback"].is_object()
+    });
     let figure = |name: &str| counted["playback"][name].as_f64().unwrap();
     let figures = ["stalls_per_hour", "stalled_percent", "startup_seconds"].map(figure);
     assert_eq!(figures.map(|it| format!("{it:.1}")), ["60.0", "1.0", "1.5"]);

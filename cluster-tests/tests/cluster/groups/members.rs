@@ -34,7 +34,7 @@ fn make(words: &[&str]) -> Vec<String> {
 
 fn door(cluster: &mut Cluster, edge: usize) -> String {
     let edge = &mut cluster.edges[edge];
-    format!("rtmfp://{}/hall", edge.process.listening(&edge.id, "rtmfp"))
+    format!("rtmfp://{}/hall", edge.listener("rtmfp"))
 }
 
 fn command(cluster: &mut Cluster, edge: usize, words: &[&str]) -> Command {
@@ -212,10 +212,7 @@ fn commands_name_what_a_groupspec_does_not_enable() {
 
 #[test]
 fn a_server_without_groups_refuses_members() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, "[rtmfp]\ngroups = false\n").unwrap();
-    let mut cluster = Cluster::start_with(1, 1, &["--config", config.to_str().unwrap()]);
+    let mut cluster = Cluster::with_config(1, "", 1, "[rtmfp]\ngroups = false\n");
     let spec = make(&["hall"]).remove(0);
     let command = command(&mut cluster, 0, &["join", &spec]);
     let refused = Process::converse("refused", &command).wait(SOON);

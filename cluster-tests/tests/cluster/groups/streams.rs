@@ -108,10 +108,7 @@ impl GroupCluster {
     /// The address of a stream for members at this edge.
     fn door(&mut self, edge: usize, name: &str) -> String {
         let edge = &mut self.cluster.edges[edge];
-        format!(
-            "rtmfp://{}/hall/{name}",
-            edge.process.listening(&edge.id, "rtmfp")
-        )
+        format!("rtmfp://{}/hall/{name}", edge.listener("rtmfp"))
     }
 
     fn member(&mut self, edge: usize, words: &[&str], file: &Path, name: &str) -> Process {

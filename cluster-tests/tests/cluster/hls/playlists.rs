@@ -243,8 +243,8 @@ fn discontinuities(playlist: &str) -> usize {
 
 #[test]
 fn players_may_use_http_2_over_tls() {
-    let mut cluster = Cluster::start_with(1, 1, &["--rtmps", &ports::any(), "--tls-self-signed"]);
-    let rtmps = cluster.edges[0].process.listening("edge-0", "rtmps");
+    let cluster = Cluster::start_with(1, 1, &["--rtmps", &ports::any(), "--tls-self-signed"]);
+    let rtmps = cluster.edges[0].listener("rtmps");
     let _publisher = publish(
         Fixture::H264,
         &format!("rtmp://{}/live/a", cluster.edges[0].addr),

@@ -81,8 +81,7 @@ fn small_site(rules: &str) -> Cluster {
     Cluster::plan(1, 1)
         .origin_keys("problems.stall = '2s'")
         .edge_keys("problems.stall = '2s'\nlimits.memory = 536870912")
-        .with(&(with_ffmpeg() + rules))
-        .start()
+        .start_with(&(with_ffmpeg() + rules))
 }
 
 /// Plays live streams on one connection, without waiting for the answers.
@@ -119,12 +118,7 @@ fn until_problem(site: &Cluster, code: &str, subject: &str) -> String {
         let found = problems.find(|it| it["code"] == code && it.to_string().contains(subject))?;
         Some(found["cause"].to_string())
     };
-    find(
-        &site.edges[0]
-            .api()
-            .until("/problems", |it| find(it).is_some()),
-    )
-    .unwrap()
+    find(&site.api(0).until("/problems", |it| find(it).is_some())).unwrap()
 }
 
 #[test]
@@ -321,7 +315,7 @@ mod timed {
         let recorder = Recorder::start();
         let site = recorder.site();
         let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
-        site.edges[0].api().until("/streams/live/a", |_| true);
+        site.api(0).until("/streams/live/a", |_| true);
         let _flood = flood(&site);
         let (began, copy) = (Instant::now(), site.url(0, "copy", "a"));
         site.cli(&format!("push add live/a {copy} --name copy"))

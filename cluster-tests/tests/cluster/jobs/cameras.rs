@@ -32,9 +32,8 @@ fn read_twice(habit: Habit, ffmpeg: Ffmpeg) -> RtspCamera {
         ..Script::default()
     });
     let url = format!("rtsp://{LOGIN}@{}/door", camera.addr);
-    let site = Cluster::plan(1, 1)
-        .with(&(with(ffmpeg) + &pull("door", "live/door", &url, "")))
-        .start();
+    let site =
+        Cluster::plan(1, 1).start_with(&(with(ffmpeg) + &pull("door", "live/door", &url, "")));
     until("a session lasts", PLAYER, || camera.count("kept door") > 0);
     let sessions = camera.count("PLAY door");
     assert!(shows(&site, "door", Fixture::H264, 2).audio.len() >= 60);
@@ -85,9 +84,7 @@ fn ffmpeg_gets_its_turn_when_announced_video_never_comes() {
         &format!("rtsp://{}/door", camera.addr),
         "",
     );
-    let site = Cluster::plan(1, 1)
-        .with(&(with(Ffmpeg::Legacy) + &rule))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&(with(Ffmpeg::Legacy) + &rule));
     let why = site.until_error("door", "broken");
     assert!(
         why.ends_with("announces video that gives no frames"),
@@ -116,7 +113,7 @@ fn ffmpeg_stays_within_the_hosts_and_a_wrong_password_is_tried_once_for_each_att
         ..Script::default()
     });
     let hosts = format!("{}hosts = ['{}']\n", with(Ffmpeg::Legacy), camera.addr);
-    let site = Cluster::plan(1, 1).with(&hosts).start();
+    let site = Cluster::plan(1, 1).start_with(&hosts);
     let wrong = format!("amy:{PLANTED}");
     for (name, login) in [
         ("moved", LOGIN),
@@ -171,9 +168,7 @@ fn rtsps_needs_a_trusted_certificate_and_logs_in_with_a_digest() {
     let url = format!("rtsps://viewer:{password}@{}/live/locked", server.rtsps);
     let ca = format!("ca = {:?}", server.authority());
     let rules = pull("trusted", "live/a", &url, &ca) + &pull("unknown", "live/b", &url, "");
-    let site = Cluster::plan(1, 1)
-        .with(&(with(Ffmpeg::Legacy) + &rules))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&(with(Ffmpeg::Legacy) + &rules));
     let why = site.until_error("unknown", "certificate");
     assert!(why.contains("UnknownIssuer"), "{why}");
     site.until_running("trusted");

@@ -61,7 +61,7 @@ fn without_a_majority_jobs_lose_no_frame_and_open_no_connection_and_afterwards_t
         "[[renditions]]\nname = 'ladder'\nstreams = 'live/v'\n".to_owned(),
         "transcode = [{ name = 'tiny', height = 32, bitrate = '40k' }]\n".to_owned(),
     ];
-    let mut site = Cluster::plan(3, 2).with(&rules.concat()).start();
+    let mut site = Cluster::plan(3, 2).start_with(&rules.concat());
     let camera = Encoder::start(outside, "camera", "live", 1);
     let publisher = Encoder::start(site.public(1), "a", "live", 2);
     let video = "-re -f lavfi -i testsrc=s=64x64:r=10 -c:v libx264 -preset ultrafast -g 10 -pix_fmt yuv420p";
@@ -115,9 +115,7 @@ fn a_new_leader_that_was_frozen_earlier_leaves_a_watched_pull_on_demand_alone() 
     let other = Cluster::start(1, 1);
     let source = Valve::before(other.edges[0].addr);
     let url = format!("rtmp://{}/live/a", source.addr);
-    let mut site = Cluster::plan(3, 2)
-        .with(&pull("a", "live/a", &url, "on_demand = true"))
-        .start();
+    let mut site = Cluster::plan(3, 2).start_with(&pull("a", "live/a", &url, "on_demand = true"));
     let camera = Encoder::start(other.edges[0].addr, "a", "live", 1);
     let viewer = Viewer::play(site.public(1), "live", "a");
     has_every_frame(&viewer, &camera);
@@ -149,7 +147,7 @@ mod timed {
             let url = format!("rtmp://{}/live/{{name}}-{it}", other.public(0));
             push(&format!("to-{it}"), "live/*", &url)
         });
-        let site = Cluster::plan(3, 6).with(&rules.collect::<String>()).start();
+        let site = Cluster::plan(3, 6).start_with(&rules.collect::<String>());
         let start = |it: u32| Encoder::start(site.public(0), &format!("s{it}"), "live", it);
         let _publishers: Vec<_> = (0..10).map(start).collect();
         let all_run = || {
@@ -186,9 +184,7 @@ mod needs_system {
             "application plain {{ live on; }} application drops {{ live on; {remedy}; }}"
         ));
         let rule = |app: &str| push(app, "live/a", &format!("rtmp://{}/{app}/key", nginx.addr));
-        let mut site = Cluster::plan(1, 3)
-            .with(&(rule("plain") + &rule("drops")))
-            .start();
+        let mut site = Cluster::plan(1, 3).start_with(&(rule("plain") + &rule("drops")));
         let _publisher = Encoder::start(site.public(2), "a", "live", 1);
         // Like a machine without power, a frozen worker closes no connection.
         let [plain, drops] = ["plain", "drops"].map(|rule| site.until_running(rule));
@@ -200,7 +196,7 @@ mod needs_system {
             site.until_error("plain", "busy")
                 .contains("Already publishing")
         );
-        site.edges[2].api().until("/problems", |it| {
+        site.api(2).until("/problems", |it| {
             it["problems"].as_array().unwrap().iter().any(|it| {
                 it["code"] == "destination_busy" && it["remedy"].as_str().unwrap().contains(remedy)
             })

@@ -59,7 +59,7 @@ fn the_urls_of_platforms_are_split_as_ffmpeg_splits_them() {
     let rules: String = rules
         .map(|(url, index)| push(&format!("p{index}"), &url))
         .collect();
-    let site = Cluster::plan(1, 1).with(&rules).start();
+    let site = Cluster::plan(1, 1).start_with(&rules);
     let _publisher = publish(&site);
     for ffmpeg in [Ffmpeg::Legacy, Ffmpeg::Modern] {
         let other = Platform::start();
@@ -134,7 +134,7 @@ fn a_push_logs_in_where_ffmpeg_does_and_names_a_missing_or_wrong_password() {
     let right = format!("amy:{PLANTED}@");
     let access =
         format!("[[access.allow]]\nmay = ['publish']\nuser = 'amy'\npassword = '{PLANTED}'\n");
-    let other = Cluster::plan(1, 1).with(&access).start();
+    let other = Cluster::plan(1, 1).start_with(&access);
     let rules = [
         push("adobe", &url(&right, "adobe/own")),
         push("llnw", &url(&right, "llnw/own")),
@@ -145,7 +145,7 @@ fn a_push_logs_in_where_ffmpeg_does_and_names_a_missing_or_wrong_password() {
         push("wrong", &url(&format!("amy:no-{PLANTED}@"), "adobe/wrong")),
         push("missing", &url("", "llnw/missing")),
     ];
-    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
+    let site = Cluster::plan(1, 1).start_with(&rules.concat());
     let _publisher = publish(&site);
     for mode in ["adobe", "llnw"] {
         publish_briefly(Ffmpeg::Modern, &url(&right, &format!("{mode}/ffmpeg")));
@@ -180,7 +180,7 @@ fn a_push_follows_redirects_and_reconnect_requests_to_listed_hosts_without_losin
     }));
     let hosts = format!("[jobs]\nhosts = ['{}', '{}']\n", first.addr, second.addr);
     let rule = push("one", &format!("rtmp://{}/app/{PLANTED}", balancer.addr));
-    let site = Cluster::plan(1, 1).with(&(hosts + &rule)).start();
+    let site = Cluster::plan(1, 1).start_with(&(hosts + &rule));
     let _publisher = publish(&site);
     let video = |at: &Platform, index: usize| {
         let media = at
@@ -240,7 +240,7 @@ fn a_push_without_audio_has_silence_that_ffmpeg_decodes_also_after_a_publisher_w
         push("off", &format!("rtmp://{}/live/off", platform.addr)) + "silence = false\n",
         push("other", &format!("rtmp://{}/live/other", server.rtmp)).replace("live/a", "live/b"),
     ];
-    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
+    let site = Cluster::plan(1, 1).start_with(&rules.concat());
     let source = |name: &str, audio: &str| {
         let video = "-c:v libx264 -preset ultrafast -tune zerolatency -g 10 -pix_fmt yuv420p";
         let url = site.url(0, "live", name);
@@ -254,9 +254,7 @@ fn a_push_without_audio_has_silence_that_ffmpeg_decodes_also_after_a_publisher_w
         server.publishes("live/other") == 1
     });
     surround.kill();
-    site.edges[0]
-        .api()
-        .until("/overview", |it| it["streams"] == 1);
+    site.api(0).until("/overview", |it| it["streams"] == 1);
     let _next = source("b", "");
     for (name, format) in [
         ("rtmp", "48000 Hz, stereo"),
@@ -290,7 +288,7 @@ fn a_push_without_audio_has_silence_that_ffmpeg_decodes_also_after_a_publisher_w
 fn commands_add_rules_with_a_ladder_languages_a_fallback_and_authorities() {
     let (server, down) = (MediaMtx::start(), ports::free(1)[0]);
     let hosts = format!("hosts = ['{}', '{down}']\n", server.rtmps);
-    let site = Cluster::plan(1, 1).with(&(with_ffmpeg() + &hosts)).start();
+    let site = Cluster::plan(1, 1).start_with(&(with_ffmpeg() + &hosts));
     let (url, ca) = (
         format!("rtmps://{}/live/b", server.rtmps),
         server.authority(),
@@ -310,7 +308,7 @@ fn commands_add_rules_with_a_ladder_languages_a_fallback_and_authorities() {
     ] {
         let mut body = fields;
         (body["kind"], body["streams"], body["url"]) = (json!("pull"), json!("live/c"), json!(url));
-        let (status, answer) = site.edges[0].api().ask(&format!("POST /jobs {body}"));
+        let (status, answer) = site.api(0).ask(&format!("POST /jobs {body}"));
         assert!(
             (400..500).contains(&status) && answer.to_string().contains(why),
             "{answer}"

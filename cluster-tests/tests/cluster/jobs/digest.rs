@@ -49,8 +49,7 @@ fn a_pull_answers_a_digest_challenge_and_a_wrong_password_is_refused() {
         )
     };
     let site = Cluster::plan(1, 1)
-        .with(&[rule("right", "p%40ss%2Fw:rd"), rule("wrong", "other")].concat())
-        .start();
+        .start_with(&[rule("right", "p%40ss%2Fw:rd"), rule("wrong", "other")].concat());
     until_video(&mut play(&site, 0, "right"));
     site.until_error("wrong", "refused");
 }

@@ -19,8 +19,7 @@ use crate::webrtc::caller;
 fn site(edges: usize, tables: &str) -> Cluster {
     Cluster::plan(1, edges)
         .edge_keys("drain_grace = '2s'\npublish.drain_grace = '12h'")
-        .with(tables)
-        .start()
+        .start_with(tables)
 }
 
 #[test]
@@ -40,7 +39,7 @@ fn encoders_of_every_protocol_stay_after_the_viewers_and_the_edge_ends_with_the_
         .unwrap()
         .connect()
         .keep();
-    let api = site.edges[1].api();
+    let api = site.api(1);
     api.until("/overview", |it| it["streams"] == 4);
     let (near, far) = (
         Viewer::play(edge, "live", "rtmp"),
@@ -96,7 +95,7 @@ fn a_push_keeps_its_connection_until_the_operator_ends_the_wait() {
     });
 
     site.cli("drain").well("drain");
-    site.edges[1].api().until("/problems", |it| {
+    site.api(1).until("/problems", |it| {
         let mut all = it["problems"].as_array().into_iter().flatten();
         all.any(|it| it["code"] == "drain_waits" && it["subject"]["name"] == "out")
     });
@@ -116,12 +115,11 @@ fn a_push_keeps_its_connection_until_the_operator_ends_the_wait() {
 fn a_ready_backup_is_on_air_before_the_end_of_the_wait_disconnects_the_main_encoder() {
     let mut site = site(2, "");
     let main = Camera::start(site.public(0), "a?priority=1");
-    site.edges[1]
-        .api()
+    site.api(1)
         .until("/streams/live/a", |it| it["edge"] == "edge-0");
     let _backup = Camera::start(site.public(1), "a?priority=2");
     site.cli("drain").well("drain");
-    site.edges[1].api().until("/streams/live/a", |it| {
+    site.api(1).until("/streams/live/a", |it| {
         it["source"] == "main" && it["standby"][0]["seconds"].as_u64() > Some(3)
     });
 
@@ -133,8 +131,7 @@ fn a_ready_backup_is_on_air_before_the_end_of_the_wait_disconnects_the_main_enco
         .wait(PLAYER)
         .well("the edge")
         .stderr;
-    site.edges[1]
-        .api()
+    site.api(1)
         .until("/streams/live/a", |it| it["source"] == "backup");
     let place = |text: &str| log.find(text).unwrap_or_else(|| panic!("{text}: {log}"));
     assert!(place("on standby") < place("publish ends"), "{log}");

@@ -23,7 +23,7 @@ fn a_worker_starts_a_pull_while_its_check_of_ffmpeg_waits() {
     // Without the rules for WebRTC, the check begins with the rule below.
     let tables =
         format!("[webrtc]\nconvert = 'none'\n[jobs]\nffmpeg = {script:?}\nhosts = ['{host}']\n");
-    let site = Cluster::plan(1, 1).with(&tables).start();
+    let site = Cluster::plan(1, 1).start_with(&tables);
     site.cli("transcode add live/a --ladder 48:30k --name small")
         .well("transcode add");
     until("the check begins", SOON, || started.exists());

@@ -154,9 +154,7 @@ mod needs_system {
             std::fs::copy(file.path(), web.path(file.file_name().to_str().unwrap())).unwrap();
         }
         let url = format!("http://{}/index.m3u8", web.plain);
-        let site = Cluster::plan(1, 1)
-            .with(&pull("show", "live/show", &url, ""))
-            .start();
+        let site = Cluster::plan(1, 1).start_with(&pull("show", "live/show", &url, ""));
         let mut firsts = BTreeMap::new();
         until("the insert has begun and ended", PLAYER, || {
             let all = segments(site.public(0), "/live/show/");
@@ -243,9 +241,7 @@ mod needs_system {
             .map(|(name, url, more, _)| on_demand(name, url, more));
         let rules =
             rules.collect::<String>() + &on_demand("mp4", &format!("http://{plain}/a.mp4"), "");
-        let site = Cluster::plan(1, 1)
-            .with(&(with(Ffmpeg::Legacy) + &rules))
-            .start();
+        let site = Cluster::plan(1, 1).start_with(&(with(Ffmpeg::Legacy) + &rules));
         std::thread::scope(|scope| {
             for (name, _, _, fixture) in &sources {
                 scope.spawn(|| shows(&site, name, &fixture.path()));
@@ -271,7 +267,7 @@ mod needs_system {
             "a0.ts #EXT-X-DISCONTINUITY a0.ts gone.ts a2.ts #EXT-X-ENDLIST",
         );
         let rule = on_demand("a", &format!("http://{}/again.m3u8", web.plain), "");
-        let site = Cluster::plan(1, 1).with(&rule).start();
+        let site = Cluster::plan(1, 1).start_with(&rule);
         let times = video_times(&site, "a", 75);
         for segment in times.chunks(25) {
             assert!(
@@ -337,8 +333,7 @@ mod needs_system {
             )
         });
         let site = Cluster::plan(1, 1)
-            .with(&format!("[jobs]\nhosts = ['{plain}']\n{}", rules.concat()))
-            .start();
+            .start_with(&format!("[jobs]\nhosts = ['{plain}']\n{}", rules.concat()));
         let outside = format!("it is at {other}, which is not in jobs.hosts");
         let added = [
             ("redirect", "away/a", "", "refused", &*outside),
@@ -395,9 +390,7 @@ mod needs_system {
         let fallback = format!("fallback = ['http://{}/spare.m3u8']", web.other);
         let url = format!("http://{}/live.m3u8", web.plain);
         let hosts = format!("[jobs]\nhosts = ['{}']\n", web.plain);
-        let site = Cluster::plan(1, 1)
-            .with(&(hosts + &pull("a", "live/a", &url, &fallback)))
-            .start();
+        let site = Cluster::plan(1, 1).start_with(&(hosts + &pull("a", "live/a", &url, &fallback)));
         let add = |name: &str| {
             site.cli(&format!("pull add live/b {url} --name {name}"))
                 .well("pull add")

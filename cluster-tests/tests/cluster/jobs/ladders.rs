@@ -16,8 +16,7 @@ const SMALL: &str = "libx264 -preset ultrafast -force_key_frames source -x264-pa
 #[test]
 fn the_tracks_of_one_publish_are_variants_and_languages_with_equal_segments_at_every_edge() {
     let site = Cluster::plan(1, 2)
-        .with("[[renditions]]\nstreams = 'live/two'\nlanguages = ['en', 'pt-BR']\n")
-        .start();
+        .start_with("[[renditions]]\nstreams = 'live/two'\nlanguages = ['en', 'pt-BR']\n");
     let video = format!(
         "-map 0:v -map 0:v -map 0:v -c:v {SMALL} -c:v:0 copy -filter:v:1 scale=160:-2 -filter:v:2 scale=90:160"
     );
@@ -88,9 +87,9 @@ fn the_tracks_of_one_publish_are_variants_and_languages_with_equal_segments_at_e
 
 #[test]
 fn publishes_with_one_clock_are_variants_and_another_clock_is_named() {
-    let site = Cluster::plan(1, 2)
-        .with("[[renditions]]\nname = 'all'\nstreams = 'live/*'\nsuffixes = ['_low', '_late']\n")
-        .start();
+    let site = Cluster::plan(1, 2).start_with(
+        "[[renditions]]\nname = 'all'\nstreams = 'live/*'\nsuffixes = ['_low', '_late']\n",
+    );
     let url = |edge, name| {
         format!(
             "-avoid_negative_ts disabled -f flv {}",

@@ -176,8 +176,7 @@ fn renditions_look_like_their_sources(ffmpeg: Ffmpeg) {
     // Each source is sent at once, before its first viewer comes. An origin with many streams would keep only the last segment.
     let site = Cluster::plan(1, 1)
         .origin_keys("limits.many_streams = 100")
-        .with(&(with(ffmpeg) + RULE))
-        .start();
+        .start_with(&(with(ffmpeg) + RULE));
     let (edge, mut faults) = (site.public(0), Vec::new());
     for case in &CASES {
         let mut messages = encode(site.folder.path(), case.source, (0, 6));
@@ -250,9 +249,7 @@ fn renditions_of_ffmpeg_9_look_like_their_sources() {
 
 #[test]
 fn a_report_does_not_run_ahead_of_a_stalled_ffmpeg() {
-    let site = Cluster::plan(1, 1)
-        .with(&(with(Ffmpeg::Legacy) + RULE))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&(with(Ffmpeg::Legacy) + RULE));
     let (edge, messages) = (
         site.public(0),
         encode(site.folder.path(), "scale=128:96", (0, 12)),

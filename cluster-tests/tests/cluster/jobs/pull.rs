@@ -58,16 +58,14 @@ fn fifty_viewers_at_two_edges_start_one_pull_which_ends_after_the_last() {
         server.authority()
     );
     let access = "[[access.allow]]\nmay = ['play']\nkey = 'k'\n";
-    let site = Cluster::plan(1, 2)
-        .with(
-            &(pull(
-                "main",
-                "live/*",
-                &format!("rtmp://{down}/{{stream}}"),
-                &more,
-            ) + access),
-        )
-        .start();
+    let site = Cluster::plan(1, 2).start_with(
+        &(pull(
+            "main",
+            "live/*",
+            &format!("rtmp://{down}/{{stream}}"),
+            &more,
+        ) + access),
+    );
     site.until_no_job("main");
     assert_eq!(http::get(site.public(0), "/live/a.flv").unwrap().0, 403);
     stays(
@@ -85,7 +83,7 @@ fn fifty_viewers_at_two_edges_start_one_pull_which_ends_after_the_last() {
         .but_the_last(3)
         .shows(&file);
     assert_eq!(
-        site.edges[0].api().must("GET /streams/live/a")["publisher"]["protocol"],
+        site.api(0).must("GET /streams/live/a")["publisher"]["protocol"],
         "pull"
     );
     let last = viewers.pop();
@@ -150,9 +148,7 @@ fn a_camera_with_g711_an_srt_encoder_an_srt_server_and_hls_play_with_audio() {
     let rules = rules
         .map(|(name, url)| pull(name, &format!("live/{name}"), &url, ""))
         .concat();
-    let site = Cluster::plan(1, 1)
-        .with(&(with(Ffmpeg::Modern) + &rules))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&(with(Ffmpeg::Modern) + &rules));
     let call = || {
         encoder(
             Ffmpeg::Modern,
@@ -198,9 +194,7 @@ fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     let listener = format!("srt://{}?mode=listener&tlpktdrop=0", ports::free(1)[0]);
     let rules = pull("a", "live/a", &main.url(0, "live", "a"), "")
         + &pull("waits", "live/b", &listener, "");
-    let mut site = Cluster::plan(1, 3)
-        .with(&(with(Ffmpeg::Modern) + &rules))
-        .start();
+    let mut site = Cluster::plan(1, 3).start_with(&(with(Ffmpeg::Modern) + &rules));
     let lost = [
         site.until_running("a"),
         worker(&site.until_job("waits", |it| it["edge"].is_string())),
@@ -231,15 +225,12 @@ fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     for _ in 0..300 {
         until_video(&mut viewer);
     }
-    assert_eq!(
-        main.edges[0].api().must("GET /streams/live/a")["viewers"],
-        1
-    );
+    assert_eq!(main.api(0).must("GET /streams/live/a")["viewers"], 1);
 }
 
 #[test]
 fn clusters_that_pull_from_each_other_find_the_loop() {
-    let sites = [(); 2].map(|()| Cluster::plan(1, 1).with("[jobs]\nhosts = ['*']\n").start());
+    let sites = [(); 2].map(|()| Cluster::plan(1, 1).start_with("[jobs]\nhosts = ['*']\n"));
     for (site, other) in [(&sites[0], &sites[1]), (&sites[1], &sites[0])] {
         site.cli(&format!(
             "pull add live/* rtmp://{}/{{stream}} --on-demand --name other",
@@ -282,9 +273,7 @@ fn without_ffmpeg_an_edge_says_so_and_everything_else_works() {
         &format!("rtsps://{}/x", ports::free(1)[0]),
         "",
     ) + "[[renditions]]\nname = 'all'\nstreams = 'live/*'\ntranscode = [{ height = 90, bitrate = '50k' }]\n";
-    let site = Cluster::plan(1, 1)
-        .with(&format!("[jobs]\nffmpeg = '/none/ffmpeg'\n{rules}"))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&format!("[jobs]\nffmpeg = '/none/ffmpeg'\n{rules}"));
     let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     let why = "/none/ffmpeg cannot be used (/none/ffmpeg: No such file or directory (os error 2)); install FFmpeg 5.1 or later, or set jobs.ffmpeg";
     until("the log says so", PLAYER, || {

@@ -32,7 +32,7 @@ fn survives_an_origin_and_the_encoder(mut site: Cluster, rules: &[&str], urls: &
     for rule in rules {
         until_more_is_sent(&site, rule);
     }
-    let owner = index(&site.edges[0].api().must("GET /streams/live/a")["origin"]);
+    let owner = index(&site.api(0).must("GET /streams/live/a")["origin"]);
     until("the stream's origin leads", SOON, || {
         let name = &site.origins[owner].id;
         selvage_cluster_tests::lab::origins::command(site.origins[0].addr, &["transfer", name]);
@@ -56,15 +56,11 @@ fn survives_an_origin_and_the_encoder(mut site: Cluster, rules: &[&str], urls: &
         site.origins[owner].process.kill();
     });
     publisher.kill();
-    site.edges[0]
-        .api()
-        .until("/overview", |it| it["streams"] == 0);
+    site.api(0).until("/overview", |it| it["streams"] == 0);
     publisher = peer::publish(Fixture::H264, &url);
     until_more_is_sent(&site, rules[0]);
     publisher.terminate();
-    site.edges[0]
-        .api()
-        .until("/overview", |it| it["streams"] == 0);
+    site.api(0).until("/overview", |it| it["streams"] == 0);
     let _publisher = peer::publish(Fixture::H264, &url);
     until_more_is_sent(&site, rules[0]);
     shows_the_source(2, &mut || {});
@@ -81,7 +77,7 @@ fn mediamtx_has_one_connection_and_all_frames_while_an_origin_is_killed_and_the_
         + &push("tls", &format!("rtmps://{}/live", server.rtmps), &tls);
     let urls = ["plain", "tls"].map(|name| format!("rtmp://{}/live/{name}", server.rtmp));
     survives_an_origin_and_the_encoder(
-        Cluster::plan(3, 2).with(&rules).start(),
+        Cluster::plan(3, 2).start_with(&rules),
         &["plain", "tls"],
         &urls,
     );
@@ -133,9 +129,8 @@ fn deaf(server: SocketAddr) -> SocketAddr {
 #[test]
 fn each_failing_destination_has_its_message_and_delays_nobody() {
     let (server, down) = (MediaMtx::start(), ports::free(1)[0]);
-    let other = Cluster::plan(1, 1)
-        .with("[[access.allow]]\nmay = ['publish']\nkey = 'right'\n")
-        .start();
+    let other =
+        Cluster::plan(1, 1).start_with("[[access.allow]]\nmay = ['publish']\nkey = 'right'\n");
     let rules = [
         ("good", format!("rtmp://{}/live/good", server.rtmp)),
         ("down", format!("rtmp://{down}/live/{PLANTED}")),
@@ -153,9 +148,8 @@ fn each_failing_destination_has_its_message_and_delays_nobody() {
             format!("rtmps://{}/live/{PLANTED}", server.rtmps),
         ),
     ];
-    let site = Cluster::plan(1, 1)
-        .with(&rules.map(|(name, url)| push(name, &url, "")).concat())
-        .start();
+    let site =
+        Cluster::plan(1, 1).start_with(&rules.map(|(name, url)| push(name, &url, "")).concat());
     let source = "-re -f lavfi -i color=s=160x120:r=25,noise=alls=90:allf=t -c:v libx264 -preset ultrafast -g 25 -b:v 3M";
     let _publisher = encoder(
         Ffmpeg::Legacy,
@@ -199,9 +193,7 @@ fn each_failing_destination_has_its_message_and_delays_nobody() {
 #[test]
 fn the_failures_of_a_removed_rule_leave_the_metrics() {
     let closed = ports::free(1)[0];
-    let site = Cluster::plan(1, 1)
-        .with(&format!("[jobs]\nhosts = ['{closed}']\n"))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&format!("[jobs]\nhosts = ['{closed}']\n"));
     let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     let is_counted = |rule: &str| {
         let (_, metrics) = http::get(site.edges[0].http, "/metrics").unwrap();
@@ -222,12 +214,10 @@ fn the_failures_of_a_removed_rule_leave_the_metrics() {
 fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
     let server = MediaMtx::start();
     let configured = push("fixed", "rtmp://127.0.0.1/x/y", "").replace("live/a", "live/none");
-    let mut site = Cluster::plan(1, 2)
-        .with(&format!(
-            "[jobs]\nhosts = ['{}']\n{configured}",
-            server.rtmp
-        ))
-        .start();
+    let mut site = Cluster::plan(1, 2).start_with(&format!(
+        "[jobs]\nhosts = ['{}']\n{configured}",
+        server.rtmp
+    ));
     let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     site.until_no_job("fixed");
     for (line, why) in [
@@ -280,8 +270,7 @@ fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
     // The rule is in the log.
     let at = site.until_running(&name);
     site.origins[0].restart();
-    site.edges[at]
-        .api()
+    site.api(at)
         .until("/jobs", |it| it["rules"].as_array().unwrap().len() == 2);
     until_more_is_sent(&site, &name);
     site.cli(&format!("push remove {name}")).well("push remove");
@@ -300,7 +289,7 @@ fn commands_add_restart_and_remove_a_push_to_a_listed_host() {
 
 #[test]
 fn a_push_that_would_push_its_own_copy_is_refused_and_a_push_ends_after_its_stream() {
-    let site = Cluster::plan(1, 2).with("[jobs]\nhosts = ['*']\n").start();
+    let site = Cluster::plan(1, 2).start_with("[jobs]\nhosts = ['*']\n");
     for (streams, to, name) in [
         ("live/*", "live/{name}-again", "again"),
         ("live/a", "copy/a", "copy"),
@@ -317,24 +306,21 @@ fn a_push_that_would_push_its_own_copy_is_refused_and_a_push_ends_after_its_stre
             .contains("This is a loop")
     );
     site.until_running("copy");
-    let names = site.edges[0].api().must("GET /overview?names=true")["names"].clone();
+    let names = site.api(0).must("GET /overview?names=true")["names"].clone();
     assert_eq!(
         names.as_object().unwrap().keys().collect::<Vec<_>>(),
         ["copy/a", "live/a"]
     );
     publisher.terminate();
     site.until_no_job("copy");
-    site.edges[0]
-        .api()
-        .until("/overview", |it| it["streams"] == 0);
+    site.api(0).until("/overview", |it| it["streams"] == 0);
 }
 
 /// Kills, freezes and drains the worker of a push. Returns how long each takeover took.
 fn lose_three_workers() -> [Duration; 3] {
     let server = MediaMtx::start();
-    let mut site = Cluster::plan(1, 4)
-        .with(&push("one", &format!("rtmp://{}/live/b", server.rtmp), ""))
-        .start();
+    let mut site =
+        Cluster::plan(1, 4).start_with(&push("one", &format!("rtmp://{}/live/b", server.rtmp), ""));
     // The last edge stays, and new jobs go to the first of equal workers.
     let _publisher = peer::publish(Fixture::H264, &site.url(3, "live", "a"));
     let mut count = 1;
@@ -364,8 +350,7 @@ fn lose_three_workers() -> [Duration; 3] {
         lose(|it| it.terminate()).0,
     ];
     site.edges[1].process.thaw();
-    site.edges[1]
-        .api()
+    site.api(1)
         .until("/node", |node| node["jobs"] == serde_json::json!([]));
     until_more_is_sent(&site, "one");
     // Only the frozen worker's connection was still open when the next one came, and that worker has not come back.
@@ -402,9 +387,9 @@ mod needs_system {
         );
         // The log names no application with a publish, and nginx may log a refused one late.
         let [url, shut] = ["live/b", "shut/d"].map(|path| format!("rtmp://{}/{path}", nginx.addr));
-        let site = Cluster::plan(3, 2)
-            .with(&(push("nginx", &url, "") + &push("shut", &shut, "").replace("live/a", "live/c")))
-            .start();
+        let site = Cluster::plan(3, 2).start_with(
+            &(push("nginx", &url, "") + &push("shut", &shut, "").replace("live/a", "live/c")),
+        );
         let refused = peer::publish(Fixture::H264, &site.url(0, "live", "c"));
         assert!(
             site.until_error("shut", "refused")

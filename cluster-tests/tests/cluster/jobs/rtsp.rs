@@ -70,9 +70,7 @@ fn h264_and_hevc_with_b_frames_and_aac_need_no_ffmpeg() {
     };
     let rules = cameras.map(|(name, _)| rule(name, &PASSWORD.replace('#', "%23"), name));
     let wrong = rule("wrong", &format!("{PLANTED}'s"), "locked");
-    let site = Cluster::plan(1, 1)
-        .with(&format!("{NO_FFMPEG}{}{wrong}", rules.concat()))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&format!("{NO_FFMPEG}{}{wrong}", rules.concat()));
     for (name, fixture) in cameras {
         site.until_running(name);
         let decoded = shows(&site, name, fixture, 2);
@@ -93,9 +91,7 @@ fn audio_that_ffmpeg_does_not_know_either_is_reported_and_the_video_plays() {
         audio: Some("X-FOO/8000"),
         ..Script::default()
     });
-    let site = Cluster::plan(1, 1)
-        .with(&(with(Ffmpeg::Legacy) + "hosts = ['*']\n"))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&(with(Ffmpeg::Legacy) + "hosts = ['*']\n"));
     let line = format!("pull add live/a rtsp://{LOGIN}@{}/a --name a", camera.addr);
     site.cli(&line).well("pull add");
     let why = site.until_error("a", "audio");
@@ -104,8 +100,7 @@ fn audio_that_ffmpeg_does_not_know_either_is_reported_and_the_video_plays() {
         "{why}"
     );
     assert!(shows(&site, "a", Fixture::H264, 5).audio.is_empty());
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/problems", |it| it.to_string().contains("x-foo"));
 }
 
@@ -130,9 +125,7 @@ fn odd_cameras_play_and_no_redirect_leaves_the_hosts() {
         ..Script::default()
     });
     let plan = Cluster::plan(1, 1).edge_keys("log.filter = 'info,retina=trace'");
-    let site = plan
-        .with(&format!("{NO_FFMPEG}hosts = ['{}']\n", camera.addr))
-        .start();
+    let site = plan.start_with(&format!("{NO_FFMPEG}hosts = ['{}']\n", camera.addr));
     for (name, more) in [
         ("moved", ""),
         ("away", ""),
@@ -189,7 +182,7 @@ fn viewers_stay_while_a_pull_leaves_a_frozen_camera_returns_and_repairs_dead_aud
     let more = format!("copy_audio = true\nfallback = ['{}']", url("spare"));
     let rules = ["frozen", "mute", "quiet"]
         .map(|name| pull(name, &format!("live/{name}"), &url(name), &more));
-    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
+    let site = Cluster::plan(1, 1).start_with(&rules.concat());
     let mut viewers = ["frozen", "mute"].map(|name| {
         site.until_running(name);
         play(&site, 0, name)
@@ -263,9 +256,7 @@ fn g711_becomes_aac_in_step_with_the_video_and_ffmpeg_ends_with_its_whole_group(
         &format!("rtsp://{}/door", camera.addr),
         "",
     );
-    let mut site = Cluster::plan(1, 1)
-        .with(&format!("[jobs]\nffmpeg = {script:?}\n{rule}"))
-        .start();
+    let mut site = Cluster::plan(1, 1).start_with(&format!("[jobs]\nffmpeg = {script:?}\n{rule}"));
     site.until_running("door");
     plays_with_audio(&site, "live/door");
     let (url, samples) = (site.url(0, "live", "door"), folder.path().join("samples"));
@@ -329,8 +320,7 @@ fn ffmpeg_reads_a_camera_whose_audio_the_library_cannot() {
         server.publishes("live/mp2") == 1
     });
     let site = Cluster::plan(1, 1)
-        .with(&(with(Ffmpeg::Legacy) + &pull("mp2", "live/mp2", &url, "")))
-        .start();
+        .start_with(&(with(Ffmpeg::Legacy) + &pull("mp2", "live/mp2", &url, "")));
     site.until_running("mp2");
     plays_with_audio(&site, "live/mp2");
     assert!(site.children().values().any(|it| it.contains("concat")));

@@ -65,7 +65,7 @@ fn a_listener_and_a_caller_pull_encrypted_streams_from_libsrt_without_ffmpeg() {
         ),
         pull("wrong", &format!("srt://{guarded}?{secret}-not")),
     ];
-    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
+    let site = Cluster::plan(1, 1).start_with(&rules.concat());
     let call = format!("srt://{own}?{secret}&{REFRESH}&connect_timeout=30000");
     let mut first = send(&call);
     let why = site.until_error("wrong", "refused");
@@ -117,7 +117,7 @@ fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
             &format!("{mediamtx}&streamid=publish:{PLANTED}"),
         ),
     ];
-    let site = Cluster::plan(1, 1).with(&rules.concat()).start();
+    let site = Cluster::plan(1, 1).start_with(&rules.concat());
     let _publisher = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     site.until_running("gosrt");
     let why = site.until_error("refused", "refused");
@@ -147,9 +147,7 @@ fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
 #[test]
 fn the_times_of_an_encoder_advance_after_26_hours() {
     let addr = ports::free(1)[0];
-    let site = Cluster::plan(1, 1)
-        .with(&pull("a", &format!("srt://{addr}?mode=listener")))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&pull("a", &format!("srt://{addr}?mode=listener")));
     let mut viewer = Raw::connect(site.public(0), "live").unwrap();
     let stream = viewer.create_stream().unwrap();
     viewer.play(stream, "a").unwrap();

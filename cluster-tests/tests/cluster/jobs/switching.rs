@@ -13,7 +13,7 @@ mod timed {
     fn the_page_steps_down_and_up_without_a_stall_and_has_menus_for_quality_and_language() {
         let rule = "[[renditions]]\nstreams = 'live/a'\ntranscode = [{ height = 90, bitrate = '200k' }]\n\
             [[renditions]]\nstreams = 'live/b'\nlanguages = ['en', 'de']\n";
-        let site = Cluster::plan(1, 2).with(&(with_ffmpeg() + rule)).start();
+        let site = Cluster::plan(1, 2).start_with(&(with_ffmpeg() + rule));
         let file = cached("noise.flv", |path| {
             let source = "-y -f lavfi -i testsrc=s=320x180:r=25,noise=alls=60:allf=t -f lavfi -i sine=r=48000 -t 16";
             let codecs = "-c:v libx264 -preset ultrafast -g 50 -b:v 800k -maxrate 800k -bufsize 400k -pix_fmt yuv420p -c:a aac -b:a 32k";

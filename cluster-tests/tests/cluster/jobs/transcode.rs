@@ -28,12 +28,10 @@ fn only_child(site: &Cluster, other_than: i32) -> i32 {
 #[test]
 fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
     let access = "[[access.allow]]\nmay = ['play']\non = 'live/rec'\nkey = 'k'\n";
-    let site = Cluster::plan(1, 1)
-        .with(&format!(
-            "{}{RULE}{access}[[access.allow]]\nmay = ['play']\non = 'live/a'\n",
-            with_ffmpeg()
-        ))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&format!(
+        "{}{RULE}{access}[[access.allow]]\nmay = ['play']\non = 'live/a'\n",
+        with_ffmpeg()
+    ));
     let (edge, url) = (site.public(0), site.url(0, "live", "a"));
     let mut publisher = peer::publish(Fixture::H264, &url);
     let (_, folders) = variants(edge, "live/a", 3);
@@ -85,7 +83,7 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
             .1
             .contains("ENDLIST")
     });
-    let all = site.edges[0].api().until("/recordings", |it| {
+    let all = site.api(0).until("/recordings", |it| {
         it["recordings"][0]["stream"] == "live/rec"
     });
     assert_eq!(all["recordings"].as_array().unwrap().len(), 1);
@@ -93,9 +91,7 @@ fn a_frozen_ffmpeg_is_replaced_and_a_publisher_may_return_with_another_size() {
 
 #[test]
 fn rungs_above_a_smaller_source_outlast_a_failed_attempt_and_their_worker() {
-    let mut site = Cluster::plan(1, 2)
-        .with(&format!("{}{RULE}", with_ffmpeg()))
-        .start();
+    let mut site = Cluster::plan(1, 2).start_with(&format!("{}{RULE}", with_ffmpeg()));
     let mut first = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     let lost = site.until_running("all");
     let (edge, url) = (site.public(1 - lost), site.url(1 - lost, "live", "a"));
@@ -123,7 +119,7 @@ fn rungs_above_a_smaller_source_outlast_a_failed_attempt_and_their_worker() {
 
 #[test]
 fn g711_speex_and_nellymoser_get_audio_in_hls() {
-    let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+    let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());
     site.cli("transcode add live/* --audio-only --name audio")
         .well("transcode add");
     let file = |name: &str| {
@@ -208,7 +204,7 @@ fn g711_speex_and_nellymoser_get_audio_in_hls() {
 
 #[test]
 fn a_rendition_that_starts_late_on_slides_has_each_slide_in_its_own_segment() {
-    let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+    let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());
     let (edge, url) = (site.public(0), site.url(0, "live", "a"));
     let slides = "-readrate 2 -f lavfi -i testsrc=s=320x256:r=0.5 -c:v libx264 -tune zerolatency -g 1 -pix_fmt yuv420p";
     let _publisher = encoder(
@@ -243,7 +239,7 @@ mod timed {
 
     #[test]
     fn a_ladder_goes_on_with_its_numbers_after_ffmpeg_its_edge_and_an_origin_are_killed() {
-        let mut site = Cluster::plan(3, 3).with(&(with_ffmpeg() + RULE)).start();
+        let mut site = Cluster::plan(3, 3).start_with(&(with_ffmpeg() + RULE));
         let edge = site.public(2);
         let _publisher = peer::publish(Fixture::H264, &site.url(2, "live", "a"));
         let (playlist, folders) = variants(edge, "live/a", 3);

@@ -7,7 +7,7 @@ mod program;
 use selvage_cluster_tests::lab::live::Viewer;
 use selvage_cluster_tests::lab::numbered::{self, Encoder, FrameId, Manual, RATE};
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, until, until_ok};
 
 use self::program::{Kind, Program, Stream};
 use super::program::Language;
@@ -68,9 +68,9 @@ fn check(stream: &Stream, frames: &[u32], change: Change) {
 }
 
 fn run(language: Language, change: Change) {
-    let origin = Settings::new("record.streams = ['live/film']");
-    let edges = Settings::new("drain_grace = '1h'\npublish.timeout = '60s'");
-    let mut cluster = Cluster::start_configured(1, &origin.args(), 2, &edges.args());
+    let origin = "record.streams = ['live/film']";
+    let edges = "drain_grace = '1h'\npublish.timeout = '60s'";
+    let mut cluster = Cluster::with_config(1, origin, 2, edges);
     let stays = cluster.edges[1].addr;
     let mut film = Manual::publish(stays, "film");
     film.send(1, 0..FILM_FRAMES);

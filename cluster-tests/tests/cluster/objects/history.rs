@@ -14,7 +14,7 @@ use selvage_cluster_tests::lab::objects::{Member, PATIENT_EDGE, is_made, set, un
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
-use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, stays_async, until, until_async};
+use selvage_cluster_tests::lab::{Cluster, SOON, http, stays_async, until, until_async};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_two_concurrent_writes_to_a_slot_one_is_refused_with_the_others_value() {
@@ -46,8 +46,8 @@ async fn of_two_concurrent_writes_to_a_slot_one_is_refused_with_the_others_value
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn in_an_application_where_the_last_writer_wins_no_write_is_refused() {
-    let file = Settings::new("[objects]\nlast_writer_wins = ['live']\n");
-    let cluster = Cluster::start_with(3, 2, &file.args());
+    let settings = "[objects]\nlast_writer_wins = ['live']\n";
+    let cluster = Cluster::with_config(3, "", 2, settings);
     let recorder = Recorder::new("last writer wins", 0);
     let [a, b] = race(&cluster, &recorder).await;
     for round in 0..40 {
@@ -90,8 +90,7 @@ async fn begins_anew(cluster: &Cluster, edges: &[std::net::SocketAddr], version:
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_temporary_object_exists_as_long_as_a_client_at_any_edge_uses_it() {
-    let file = Settings::new("[objects]\nlinger = '200ms'\n");
-    let cluster = Cluster::start_with(3, 2, &file.args());
+    let cluster = Cluster::with_config(3, "", 2, "[objects]\nlinger = '200ms'\n");
     let recorder = Recorder::new("temporary", 0);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let a = Member::join(edges[0], "room", 0, &recorder).await.unwrap();
@@ -126,8 +125,7 @@ async fn a_temporary_object_exists_as_long_as_a_client_at_any_edge_uses_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_killed_edge_releases_its_temporary_objects() {
-    let file = Settings::new("[objects]\nlinger = '200ms'\n");
-    let mut cluster = Cluster::start_with(3, 2, &file.args());
+    let mut cluster = Cluster::with_config(3, "", 2, "[objects]\nlinger = '200ms'\n");
     let recorder = Recorder::new("dead edge", 0);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let a = Member::join(edges[0], "room", 0, &recorder).await.unwrap();
@@ -141,8 +139,7 @@ async fn a_killed_edge_releases_its_temporary_objects() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lock_makes_others_wait_until_it_is_released_or_expires() {
-    let file = Settings::new(PATIENT_EDGE);
-    let cluster = Cluster::start_with(3, 2, &file.args());
+    let cluster = Cluster::with_config(3, "", 2, PATIENT_EDGE);
     let recorder = Recorder::new("lock", 0);
     let a = Member::join(cluster.edges[0].addr, "locked", 0, &recorder)
         .await

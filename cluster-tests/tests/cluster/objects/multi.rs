@@ -83,11 +83,8 @@ async fn a_multi_connection_leaves_a_draining_edge_and_continues_to_write() {
 
 /// Clients may stay at the draining edge for `grace`. Returns how long the longest write took.
 async fn write_during_a_drain(grace: Duration) -> Duration {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(&config, format!("drain_grace = \"{}s\"\n", grace.as_secs())).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_with(1, 2, &args);
+    let config = format!("drain_grace = \"{}s\"\n", grace.as_secs());
+    let mut cluster = Cluster::with_config(1, "", 2, &config);
     let edges = cluster.edges.iter();
     let urls: Vec<_> = edges
         .map(|edge| format!("rtmp://{}/live", edge.addr))

@@ -146,8 +146,8 @@ async fn clients_learn_the_outcome_when_the_only_origin_returns() {
 /// The majority is away for longer than an edge waits to open an object for a new client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_page_that_loses_its_edge_without_a_majority_goes_on_with_the_majority() {
-    let file = Settings::new("[objects]\nwrite_wait = '300ms'\n");
-    let mut cluster = Cluster::start_with(1, 2, &file.args());
+    let settings = "[objects]\nwrite_wait = '300ms'\n";
+    let mut cluster = Cluster::with_config(1, "", 2, settings);
     let edges = [0, 1].map(|edge| cluster.edges[edge].addr);
     let mut page = page(&edges);
     let used = usize::from(page.stdout().contains(&format!("{}/", edges[1])));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::browser::browse;
-use selvage_cluster_tests::lab::{Cluster, Dev, Process, Settings, until_costly};
+use selvage_cluster_tests::lab::{Cluster, Dev, Process, until_costly};
 
 /// The timeout for rare events of tracers.
 const LONG: Duration = Duration::from_secs(90);
@@ -273,8 +273,8 @@ mod needs_system {
     #[test]
     fn tracers_and_pages_continue_when_any_origin_or_one_edge_is_killed() {
         // A page of one edge also connects to the other.
-        let pages = Settings::new("[http]\npages = ['*']\n");
-        let mut cluster = Cluster::start_with(3, 2, &pages.args());
+        let pages = "[http]\npages = ['*']\n";
+        let mut cluster = Cluster::with_config(3, "", 2, pages);
         let urls: Vec<Vec<String>> = (0..4)
             .map(|tracer| {
                 [tracer % 2, (tracer + 1) % 2]

@@ -10,11 +10,11 @@
 
 use std::time::{Duration, Instant};
 
+use selvage_cluster_tests::lab::Cluster;
 use selvage_cluster_tests::lab::objects::PATIENT_EDGE;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::object::Batch;
-use selvage_cluster_tests::lab::{Cluster, Settings};
 
 /// Event types.
 const CHANGE: u8 = 4;
@@ -329,8 +329,8 @@ fn a_client_may_clear_and_release_and_all_clients_are_notified() {
 
 #[test]
 fn a_client_without_access_gets_an_error() {
-    let file = Settings::new("[objects]\nread = ['open', 'shown']\nwrite = ['open']\n");
-    let cluster = Cluster::start_with(1, 1, &file.args());
+    let settings = "[objects]\nread = ['open', 'shown']\nwrite = ['open']\n";
+    let cluster = Cluster::with_config(1, "", 1, settings);
     let mut raw = Raw::connect(cluster.edges[0].addr, "live").unwrap();
     let told = raw.ask(&Batch::new("secret", 0).use_it()).unwrap();
     assert_eq!(
@@ -414,8 +414,7 @@ fn requests_above_a_limit_are_refused_without_other_effects() {
 
 #[test]
 fn locks_by_call_exclude_others_and_expire() {
-    let file = Settings::new(PATIENT_EDGE);
-    let cluster = Cluster::start_with(3, 2, &file.args());
+    let cluster = Cluster::with_config(3, "", 2, PATIENT_EDGE);
     let [mut a, mut b] = [0, 1].map(|edge: usize| {
         let mut raw = Raw::connect(cluster.edges[edge].addr, "live").unwrap();
         assert!(raw.ask(&Batch::new("held", 0).use_it()).unwrap().has(USED));

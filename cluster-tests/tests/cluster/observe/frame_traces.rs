@@ -21,6 +21,9 @@ use selvage_cluster_tests::lab::{
 };
 use tempfile::TempDir;
 
+/// A key frame of this size needs several chunks.
+const KEY_BYTES: u32 = 12_000;
+
 /// The permitted difference between spans and clients.
 const WITHIN: Duration = Duration::from_millis(5);
 
@@ -180,14 +183,6 @@ impl Trace {
     }
 }
 
-/// Real time, with frames of a few kilobytes, which need several chunks.
-fn small() -> Pace {
-    Pace {
-        key_bytes: 12_000,
-        ..Pace::real()
-    }
-}
-
 /// The time from the publisher's socket to the viewer in nanoseconds, measured by the clients.
 fn took(viewer: &Viewer, frame: &(Instant, Message)) -> Option<i64> {
     viewer.look(|seen| {
@@ -234,7 +229,7 @@ fn bytes_of(trace: &Trace) -> usize {
 fn brisk() -> Pace {
     Pace {
         every: Duration::from_millis(20),
-        ..small()
+        ..Pace::with_key_bytes(KEY_BYTES)
     }
 }
 
@@ -431,7 +426,7 @@ async fn follow_by_rtmfp() -> Measured {
 fn a_trace_continues_with_a_link_when_the_owner_is_lost() {
     let mut traced = Traced::start(3, 2, 1);
     let edges = [traced.cluster.edges[0].addr, traced.cluster.edges[1].addr];
-    let live = Live::publish(edges[0], "live", "a", small());
+    let live = Live::publish(edges[0], "live", "a", Pace::with_key_bytes(KEY_BYTES));
     let viewer = Viewer::play(edges[1], "live", "a");
     until("the viewer watches", SOON, || viewer.count() > 100);
     let whole = |trace: &Trace| {

@@ -43,18 +43,15 @@ fn half_trusting() -> (Collector, Cluster) {
     (collector, cluster)
 }
 
-/// Real time, with small frames.
-fn small() -> Pace {
-    Pace {
-        key_bytes: 4_000,
-        ..Pace::real()
-    }
-}
-
 #[test]
 fn a_publish_is_one_trace_also_after_its_origin_is_killed() {
     let (collector, mut cluster) = traced();
-    let live = Live::publish(cluster.edges[0].addr, "live", "a", small());
+    let live = Live::publish(
+        cluster.edges[0].addr,
+        "live",
+        "a",
+        Pace::with_key_bytes(4_000),
+    );
     let viewer = Viewer::play(cluster.edges[1].addr, "live", "a");
     until("the viewer watches", SOON, || viewer.count() > 10);
 
@@ -441,7 +438,7 @@ fn a_cluster_in_one_process_exports_to_the_configured_collector() {
     command.args(["--rtmp-port", "0", "--rtmps-port", "0", "--http-port", "0"]);
     let mut dev = Process::spawn("dev", &command);
     let [near, far] = ["edge-0", "edge-1"].map(|edge| dev.listening(edge, "rtmp"));
-    let live = Live::publish(near, "live", "a", small());
+    let live = Live::publish(near, "live", "a", Pace::with_key_bytes(4_000));
     let viewer = Viewer::play(far, "live", "a");
     until("the viewer watches", SOON, || viewer.count() > 10);
     let publish = collector.until("the wish to publish is there", |span| {
@@ -484,7 +481,7 @@ fn a_missing_or_hanging_collector_has_no_effect_on_clients() {
         let config = config.to_str().unwrap();
         let cluster = Cluster::start_configured(1, &["--config", config], 1, &["--config", config]);
         let edge = &cluster.edges[0];
-        let live = Live::publish(edge.addr, "live", "a", small());
+        let live = Live::publish(edge.addr, "live", "a", Pace::with_key_bytes(4_000));
         let viewer = Viewer::play(edge.addr, "live", "a");
         let mut raw = Raw::connect(edge.addr, "live").unwrap();
         raw.ask(&Batch::new("score", 0).use_it()).unwrap();

@@ -253,8 +253,7 @@ async fn an_origin_that_lost_its_disk_comes_back_as_a_new_member_by_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rolling_restart_of_all_origins_closes_no_client_and_fails_no_write() {
-    let patient = Settings::new(PATIENT_EDGE);
-    let mut cluster = Cluster::start_with(3, 2, &patient.args());
+    let mut cluster = Cluster::with_config(3, "", 2, PATIENT_EDGE);
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let calm = Calm::start(&edges, 8, "rolling restart").await;
     calm.go_on("the beginning", 50);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use selvage_cluster_tests::judge::{self, Recorder};
 use selvage_cluster_tests::lab::objects::{Member, PATIENT_EDGE, is_made};
-use selvage_cluster_tests::lab::{Cluster, Live, Pace, Settings, stays_async};
+use selvage_cluster_tests::lab::{Cluster, Live, Pace, stays_async};
 
 /// The epochs that were granted to a stream, according to a log.
 fn epochs(log: &str, what: &str, stream: &str) -> BTreeSet<String> {
@@ -22,8 +22,7 @@ fn epochs(log: &str, what: &str, stream: &str) -> BTreeSet<String> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn edges_keep_their_claims_after_an_origin_was_paused_for_longer_than_a_lease() {
-    let patient = Settings::new(PATIENT_EDGE);
-    let mut cluster = Cluster::start_with(1, 2, &patient.args());
+    let mut cluster = Cluster::with_config(1, "", 2, PATIENT_EDGE);
     let recorder = Recorder::new("pause", 0);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     let a = Member::join(edges[0], "still", 0, &recorder).await.unwrap();

@@ -317,7 +317,7 @@ impl Nodes {
     #[track_caller]
     fn deploy(&mut self) {
         let folder = tempfile::tempdir().unwrap();
-        let admin = self.edges[0].process.listening("edge-0", "admin");
+        let admin = self.edges[0].listener("admin");
         let mut deploy = Launch::earlier().command();
         deploy.args(["app", "deploy", "--admin", &admin.to_string()]);
         deploy.arg(instances::write_app(folder.path()));

@@ -36,7 +36,7 @@ impl Secrets {
 }
 
 fn operate(node: &mut Node, words: &[&str]) -> Finished {
-    let admin = node.process.listening(&node.id, "admin").to_string();
+    let admin = node.listener("admin").to_string();
     Process::selvage(words[0], words.iter().chain(&["--admin", &admin])).wait(SOON)
 }
 

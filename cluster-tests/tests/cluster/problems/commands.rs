@@ -60,12 +60,8 @@ fn a_kick_of_a_pull_ends_its_publish_and_a_ban_is_refused() {
         "[[pull]]\nname = 'camera'\nstreams = 'live/a'\nurl = '{}'\n",
         source.url(0, "live", "a")
     );
-    let site = Cluster::plan(1, 2).with(&rule).start();
-    for api in [
-        &site.origins[0].api(),
-        &site.edges[0].api(),
-        &site.edges[1].api(),
-    ] {
+    let site = Cluster::plan(1, 2).start_with(&rule);
+    for api in [&site.origin_api(0), &site.api(0), &site.api(1)] {
         for by in ["client", "stream"] {
             let stream = api.until("/streams/live/a", |it| {
                 it["publisher"]["protocol"] == "pull"
@@ -101,10 +97,8 @@ fn a_kick_of_a_pull_ends_its_publish_and_a_ban_is_refused() {
 
 #[test]
 fn a_ban_and_a_revocation_succeed_only_when_they_are_in_force_at_every_edge() {
-    let mut site = Cluster::plan(1, 2)
-        .with("[access]\ntrust_loopback = false\n")
-        .start();
-    let api = site.origins[0].api();
+    let mut site = Cluster::plan(1, 2).start_with("[access]\ntrust_loopback = false\n");
+    let api = site.origin_api(0);
     let key = api.must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
     let _camera = Camera::start(site.public(1), key["key"].as_str().unwrap());
     api.must("DELETE /keys/amy");
@@ -160,11 +154,9 @@ fn a_refused_token_is_explained_and_an_accepted_one_names_its_user() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("secret");
     fs::write(&file, SIGNING_SECRET).unwrap();
-    let site = Cluster::plan(1, 1)
-        .with(&format!(
-            "[access.tokens]\nabout = ['play']\nkey_file = {file:?}\n"
-        ))
-        .start();
+    let site = Cluster::plan(1, 1).start_with(&format!(
+        "[access.tokens]\nabout = ['play']\nkey_file = {file:?}\n"
+    ));
     let (good, other) = (
         token(r#"{"on":"live/a","sub":"amy\n@example.com"}"#),
         token(r#"{"on":"live/b"}"#),
@@ -211,7 +203,7 @@ fn a_refused_token_is_explained_and_an_accepted_one_names_its_user() {
         &format!("a?token={good}"),
     );
     let is_amy = |it: &Value| it["sub"] == "amy@example.com";
-    site.origins[0].api().until("/clients", |it| {
+    site.origin_api(0).until("/clients", |it| {
         it["clients"].as_array().unwrap().iter().any(is_amy)
     });
     assert!(site.cli("clients").stdout.contains("amy@example.com"));
@@ -235,9 +227,9 @@ fn an_admin_token_over_plain_http_is_a_problem_unless_it_is_refused() {
     };
     let (exposed, strict) = (
         Cluster::plan(1, 1).start(),
-        Cluster::plan(1, 1).with("require_tls = true").start(),
+        Cluster::plan(1, 1).start_with("require_tls = true"),
     );
-    exposed.origins[0].api().until("/problems", |it| {
+    exposed.origin_api(0).until("/problems", |it| {
         it["problems"].to_string().contains("admin_without_tls")
     });
     assert_eq!([ask(&exposed), ask(&strict)], [200, 403]);

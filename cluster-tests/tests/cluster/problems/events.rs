@@ -69,7 +69,7 @@ fn summary(event: &Value) -> String {
 #[test]
 fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost() {
     let mut site = Cluster::plan(3, 2).start();
-    let valve = Valve::before(site.edges[1].api().addr);
+    let valve = Valve::before(site.api(1).addr);
     let follower = node(
         FOLLOWER,
         &[&format!("http://{}/api/v1/events", valve.addr), READ_TOKEN],
@@ -124,8 +124,8 @@ fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost
         .iter()
         .any(|it| !polled.contains(&it["id"].to_string()))
     {
-        let page = site.origins[1]
-            .api()
+        let page = site
+            .origin_api(1)
             .until(&format!("/event-log?limit=5&after={after}"), |it| {
                 len(&it["events"]) > 0
             });
@@ -139,10 +139,7 @@ fn a_client_that_resumes_gets_each_short_publish_once_although_an_origin_is_lost
         );
         page["next"].as_str().unwrap().clone_into(&mut after);
     }
-    assert_eq!(
-        site.origins[1].api().ask("GET /events?after=nonsense").0,
-        400
-    );
+    assert_eq!(site.origin_api(1).ask("GET /events?after=nonsense").0, 400);
 }
 
 #[test]
@@ -217,7 +214,7 @@ fn an_event_that_the_webhook_rejects_holds_up_no_others() {
         ))
         .start();
     let has = |wanted: &dyn Fn(&Value) -> bool| printed(&office).iter().any(wanted);
-    site.edges[0].api().until("/problems", |it| {
+    site.api(0).until("/problems", |it| {
         it.to_string().contains("(origin.started)")
     });
     record(site.public(0), "a", "record", 1);
@@ -242,7 +239,7 @@ fn the_webhook_gets_the_events_of_its_outage_after_a_restart_and_after_a_crash()
     let record_to_its_end = |site: &Cluster, name: &str| {
         record(site.public(0), name, "record", 1);
         let ended = format!("recording.ended live/{name}");
-        site.edges[0].api().until("/event-log?after=0", |it| {
+        site.api(0).until("/event-log?after=0", |it| {
             let mut events = it["events"].as_array().unwrap().iter();
             events.any(|it| summary(it) == ended)
         });
@@ -254,8 +251,7 @@ fn the_webhook_gets_the_events_of_its_outage_after_a_restart_and_after_a_crash()
         site.origins[0].process.ended().is_some()
     });
     site.origins[0].start_again();
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/recordings/live/a", |it| it["recording"] == false);
     record_to_its_end(&site, "b");
     until("the events are stored", SOON, || {

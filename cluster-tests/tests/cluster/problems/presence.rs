@@ -6,7 +6,7 @@ use serde_json::json;
 
 /// Three origins and an edge without problems, and the number of an origin that does not lead.
 fn healthy() -> (Cluster, usize) {
-    let site = Cluster::plan(3, 1).with("require_tls = true\n").start();
+    let site = Cluster::plan(3, 1).start_with("require_tls = true\n");
     for origin in site.origins.iter().map(Node::api) {
         origin.until("/problems", |it| it["status"] == "ok");
     }
@@ -42,11 +42,11 @@ fn an_origin_that_returns_never_makes_the_status_unknown() {
     let (mut site, away) = healthy();
     stop(&mut site, away);
     site.origins[away].start_again();
-    let own = site.origins[away].api();
+    let own = site.origin_api(away);
     std::thread::scope(|scope| {
         let first = scope.spawn(|| own.until("/problems", |_| true));
         until("the origin answers", SOON, || {
-            let seen = site.edges[0].api().must("GET /problems");
+            let seen = site.api(0).must("GET /problems");
             assert_eq!(seen["status"], "ok", "{seen}");
             first.is_finished()
         });
@@ -63,7 +63,7 @@ fn the_status_of_an_edge_lists_an_origin_without_a_link() {
     let expected =
         json!([0, 1, 2].map(|it| json!({"name": format!("origin-{it}"), "link": link(it)})));
     until_ok(SOON, || {
-        let status = site.edges[0].api().must("GET /node");
+        let status = site.api(0).must("GET /node");
         (status["origins"] == expected)
             .then_some(())
             .ok_or(status.to_string())

@@ -10,13 +10,13 @@ fn the_status_is_unknown_until_every_edge_has_reported_again() {
         .with("require_tls = true\n")
         .origin_keys("cluster.edge_lease = '5m'\n")
         .start();
-    let (api, _camera) = (site.origins[0].api(), Camera::start(site.public(0), "a"));
+    let (api, _camera) = (site.origin_api(0), Camera::start(site.public(0), "a"));
     api.until("/streams/live/a", |_| true);
     api.until("/problems", |it| it["status"] == "ok");
 
     site.edges[0].process.freeze();
     site.origins[0].restart();
-    let api = site.origins[0].api();
+    let api = site.origin_api(0);
     api.until("/problems", |it| {
         assert_ne!(it["status"], "ok", "{it}");
         it["unreported"] == json!(["edge-0"])

@@ -18,11 +18,10 @@ use serde_json::{Value, json};
 #[test]
 fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
     let mut site = Cluster::plan(3, 2).start();
-    let key = site.origins[1]
-        .api()
+    let key = site
+        .origin_api(1)
         .must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/keys", |it| it["keys"][0]["name"] == "amy");
     let _encoder = publish_fast(
         Fixture::LongGop,
@@ -65,18 +64,18 @@ fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
 
     let (mut ids, mut after) = (Vec::new(), Some(String::new()));
     while let Some(from) = after {
-        let page = site.edges[1]
-            .api()
+        let page = site
+            .api(1)
             .must(&format!("GET /clients?limit=1&after={from}"));
         ids.push(page["clients"][0]["id"].as_str().unwrap().to_owned());
         after = page["next"].as_str().map(str::to_owned);
     }
-    let listed = site.command(&site.origins[2].api(), "clients live/amy");
+    let listed = site.command(&site.origin_api(2), "clients live/amy");
     assert!(
         ids.len() == 4 && ids.iter().all(|id| listed.contains(id)),
         "{ids:?}\n{listed}"
     );
-    let streams = site.command(&site.edges[0].api(), "streams");
+    let streams = site.command(&site.api(0), "streams");
     assert!(
         streams.contains("H.264") && streams.contains("live/amy: Key frames"),
         "{streams}"
@@ -85,8 +84,8 @@ fn every_node_shows_a_stream_with_its_encoder_and_its_clients() {
     // Edges go on with another origin.
     site.origins[0].process.kill();
     let is_down = |it: &Value| it["origins"][0]["up"] == false && len(&it["edges"]) == 2;
-    site.edges[0].api().until("/nodes", is_down);
-    site.edges[0].api().until("/streams/live/amy", |it| {
+    site.api(0).until("/nodes", is_down);
+    site.api(0).until("/streams/live/amy", |it| {
         it["origin"] != "origin-0" && it["publisher"]["key"] == "amy"
     });
     let log = site.edges[0].process.stderr();
@@ -101,7 +100,7 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
     let site = Cluster::plan(3, 1)
         .origin_keys("record.session_gap = '0s'")
         .start();
-    let (api, url) = (&site.origins[2].api(), site.url(0, "live", "rec"));
+    let (api, url) = (&site.origin_api(2), site.url(0, "live", "rec"));
     for (fixture, count) in [(Fixture::H264, 1), (Fixture::VideoOnly, 2)] {
         publish_once_fast(fixture, &url).wait(PLAYER).well("ffmpeg");
         api.until_recorded("live/rec", count);
@@ -155,7 +154,7 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
         &format!("record import {} vod/film", Fixture::H264.path().display()),
     );
     site.command(
-        &site.origins[1].api(),
+        &site.origin_api(1),
         &format!("record export vod/film {}", file.display()),
     );
     assert_eq!(
@@ -163,7 +162,7 @@ fn each_publish_of_a_recording_is_listed_played_and_downloaded_alone() {
         decode_file(Ffmpeg::Modern, &Fixture::H264.path()).video
     );
     site.command(api, "record delete live/rec");
-    assert_eq!(site.edges[0].api().ask("GET /recordings/live/rec").0, 404);
+    assert_eq!(site.api(0).ask("GET /recordings/live/rec").0, 404);
     assert!(site.command(api, "app list").contains("chat"));
     site.command(api, "app reload chat");
 }
@@ -190,8 +189,8 @@ fn events_tell_of_publishes_and_a_reader_changes_nothing() {
 
     for (addr, prefix) in [
         (site.public(0), "/selvage/admin"),
-        (site.edges[0].api().addr, ""),
-        (site.origins[0].api().addr, ""),
+        (site.api(0).addr, ""),
+        (site.origin_api(0).addr, ""),
     ] {
         for (headers, status, code) in [
             (&bearer(READ_TOKEN)[..], 403, "forbidden"),
@@ -210,13 +209,13 @@ fn events_tell_of_publishes_and_a_reader_changes_nothing() {
     // The public ports have nothing else of the admin port.
     let drain = Request::new("POST", "/selvage/admin/drain").headers(&bearer(TOKEN));
     assert_eq!(drain.send(site.public(0)).unwrap().status, 405);
-    assert_eq!(len(&site.edges[0].api().must("GET /keys")["keys"]), 0);
+    assert_eq!(len(&site.api(0).must("GET /keys")["keys"]), 0);
 }
 
 #[test]
 fn schemathesis_finds_no_response_that_contradicts_the_document() {
     let site = Cluster::plan(1, 1).start();
-    let api = &site.edges[0].api();
+    let api = &site.api(0);
     let _encoder = publish_fast(Fixture::LongGop, &site.url(0, "live", "a"));
     api.must(r#"POST /recordings/live/a {"record":true}"#);
     api.must(r#"POST /keys {"name":"amy","as":"live/amy","seconds":3600}"#);
@@ -292,17 +291,15 @@ mod timed {
             "publishers --addr {} --streams {streams} --bits 20000 --fps 1 --no-audio",
             site.public(0)
         ));
-        site.edges[0]
-            .api()
+        site.api(0)
             .until("/overview", |it| it["streams"] == streams);
         let _players = bench(format!(
             "players --addr {} --streams {streams} --players {viewers} --closely 1 --ramp 1000",
             site.public(1)
         ));
-        site.edges[0]
-            .api()
+        site.api(0)
             .until("/overview", |it| it["viewers"] == viewers);
-        let name = site.edges[0].api().must("GET /streams?limit=1")["streams"][0]["name"]
+        let name = site.api(0).must("GET /streams?limit=1")["streams"][0]["name"]
             .as_str()
             .unwrap()
             .to_owned();
@@ -319,7 +316,7 @@ mod timed {
             &its_clients,
         ] {
             let began = Instant::now();
-            let answer = site.edges[0].api().must(&format!("GET {target}"));
+            let answer = site.api(0).must(&format!("GET {target}"));
             tier::within(target, Duration::from_secs(1), began.elapsed());
             assert_eq!(len(&answer["silent"]), 0);
         }

@@ -58,13 +58,13 @@ fn players_at_two_edges_are_counted_through_a_new_leader_and_a_crash_of_all_orig
          [[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live/copy'\n",
         other.public(0)
     );
-    let mut site = Cluster::plan(3, 2).with(&jobs).start();
-    let (api, [first, second]) = (site.edges[1].api(), [0, 1].map(|it| site.public(it)));
+    let mut site = Cluster::plan(3, 2).start_with(&jobs);
+    let (api, [first, second]) = (site.api(1), [0, 1].map(|it| site.public(it)));
     assert_eq!(api.must("GET /audience")["broadcasts"], json!([]));
     assert_eq!(api.ask(&format!("GET {LATEST}")).0, 404);
 
     let encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
-    other.edges[0].api().until("/streams/live/copy", |_| true);
+    other.api(0).until("/streams/live/copy", |_| true);
     until_listed(&site, "/live/a/@low/live.m3u8", 3);
     let players = [
         (Ffmpeg::Legacy, format!("rtmp://{first}/live/a")),
@@ -160,7 +160,7 @@ fn hls_players_that_join_at_once_do_not_overshoot() {
         )
     };
     let _players: Vec<_> = (0..PLAYERS).map(start).collect();
-    let api = &site.origins[0].api();
+    let api = &site.origin_api(0);
     let viewers = || {
         let viewers = api.must("GET /streams/live/a")["viewers"].as_u64().unwrap();
         assert!(viewers <= PLAYERS, "{viewers} viewers");
@@ -176,7 +176,7 @@ fn hls_players_that_join_at_once_do_not_overshoot() {
 #[test]
 fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     let live = Live::publish(edge, "=1+1", "a,\"b", Pace::real());
     let viewer = Viewer::play(edge, "=1+1", "a,\"b");
     api.until("/audience", |it| it["broadcasts"][0]["peak"] == 1);
@@ -208,7 +208,7 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
         "{totals}"
     );
     assert_eq!(
-        site.command(&site.origins[0].api(), "channel audience --csv"),
+        site.command(&site.origin_api(0), "channel audience --csv"),
         totals
     );
     let stream = model::url::encode(broadcast["stream"].as_str().unwrap());
@@ -229,7 +229,7 @@ fn a_reader_exports_csv_whose_names_stay_text_and_an_idle_cluster_writes_nothing
 #[test]
 fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
     let site = Cluster::plan(1, 1).start();
-    let (api, origin) = (&site.edges[0].api(), &site.origins[0]);
+    let (api, origin) = (&site.api(0), &site.origins[0]);
     let _live = Live::publish(from_elsewhere(site.public(0)), "live", "a", Pace::real());
     // The nodes listen at the other address.
     let _viewer = Viewer::play(site.public(0), "live", "a");
@@ -273,7 +273,7 @@ fn a_viewers_address_is_only_listed_and_logged_until_it_is_banned() {
 #[test]
 fn the_preview_of_a_channel_is_no_viewer() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.edges[0].api(), site.public(0));
+    let (api, edge) = (&site.api(0), site.public(0));
     let key = |answer: Value| answer["key"].as_str().unwrap().to_owned();
     let stream_key = key(api.must(r#"POST /channels {"name":"a"}"#));
     let preview = key(api.must("POST /channels/a/preview {}"));

@@ -49,10 +49,10 @@ mod needs_system {
             .edge_keys(&format!("jobs.hosts = ['{}']\n", destination.ip()))
             .start();
         let settings = json!({
-            "admin": site.edges[0].api().addr,
+            "admin": site.api(0).addr,
             "otherEdge": site.public(1),
             "destination": destination,
-            "token": site.edges[0].api().token,
+            "token": site.api(0).token,
         });
         run("studio.js", settings)
             .wait(PLAYER * 3)

@@ -33,7 +33,7 @@ mod needs_system {
     #[test]
     fn an_operator_issues_a_key_kicks_a_viewer_and_deletes_a_recording() {
         let site = Cluster::plan(3, 2).start();
-        let (admin, other) = (site.edges[1].api().addr, site.public(0));
+        let (admin, other) = (site.api(1).addr, site.public(0));
         let _visitor = Raw::connect(site.public(0), "chat").unwrap();
         let slot = format!("{HOSTILE}=1").replace("=x onerror=", " ");
         let set = [
@@ -131,7 +131,7 @@ mod needs_system {
         until("the viewer is out", SOON, || is_out(&goes));
         assert!(!is_out(&stays));
         drop(encoder);
-        let api = &site.origins[0].api();
+        let api = &site.origin_api(0);
         api.until("/recordings/live/rec", |it| it["recording"] == false);
         operator.say("");
         operator.wait(PLAYER * 2).well("the operator");
@@ -143,10 +143,8 @@ mod needs_system {
     #[test]
     fn each_view_links_to_its_page_of_the_manual_and_all_links_there_work() {
         let site = Cluster::plan(1, 1).start();
-        let admin = site.edges[0].api().addr;
-        site.edges[0]
-            .api()
-            .must(r#"POST /channels {"name":"choir"}"#);
+        let admin = site.api(0).addr;
+        site.api(0).must(r#"POST /channels {"name":"choir"}"#);
         let script = format!(
             r##"{SHARED}
             const help = page.getByRole("link", {{ name: "Help", exact: true }});
@@ -189,8 +187,8 @@ mod needs_system {
     #[test]
     fn an_operator_stops_names_hides_plays_and_deletes_a_protected_session() {
         let rule = "[[access.allow]]\nmay = ['play']\nkey = 'k-watch'\n";
-        let site = Cluster::plan(1, 1).with(rule).start();
-        let (api, edge) = (&site.origins[0].api(), site.public(0));
+        let site = Cluster::plan(1, 1).start_with(rule);
+        let (api, edge) = (&site.origin_api(0), site.public(0));
         let admin = api.addr;
         let mut first = publish(Fixture::H264, &site.url(0, "live", "rec"));
         let title = format!("Пасха {HOSTILE}");
@@ -263,9 +261,8 @@ mod needs_system {
         );
         let mut site = Cluster::plan(1, 1)
             .edge_keys("problems.stall = '2s'")
-            .with(&rule)
-            .start();
-        let admin = site.edges[0].api().addr;
+            .start_with(&rule);
+        let admin = site.api(0).addr;
         let mut operator = browse(&format!(
             r##"{SHARED}
             const verdict = page.locator("#verdict");
@@ -294,14 +291,10 @@ mod needs_system {
         ));
         until_said(&mut operator, "healthy");
         let camera = Camera::start(site.public(0), "a");
-        site.edges[0]
-            .api()
-            .until("/problems", |it| it["critical"] == 1);
+        site.api(0).until("/problems", |it| it["critical"] == 1);
         camera.set(State::Silent);
         until_said(&mut operator, "shown");
-        site.edges[0]
-            .api()
-            .must(r#"POST /kicks {"stream":"live/a"}"#);
+        site.api(0).must(r#"POST /kicks {"stream":"live/a"}"#);
         until_said(&mut operator, "repaired");
         site.edges[0].process.kill();
         operator.wait(PLAYER).well("the operator");
@@ -314,8 +307,7 @@ mod needs_system {
         publish_once_fast(Fixture::H264, &site.url(0, "live", "rec"))
             .wait(PLAYER)
             .well("ffmpeg");
-        site.edges[0]
-            .api()
+        site.api(0)
             .until("/recordings/live/rec", |it| it["recording"] == false);
         let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
             .map(|it| format!("{it}_temp_path {it};"))

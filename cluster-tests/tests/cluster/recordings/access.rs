@@ -8,16 +8,8 @@ use selvage_cluster_tests::lab::{Cluster, PLAYER, http, until};
 
 #[test]
 fn recordings_are_only_for_those_who_may_play_the_stream() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = |name: &str, text: &str| {
-        let path = folder.path().join(name);
-        std::fs::write(&path, text).unwrap();
-        path.to_str().unwrap().to_owned()
-    };
-    let origins = config("origin.toml", "[record]\nstreams = ['live/*']\n");
     let rule = "[[access.allow]]\nmay = ['play']\non = 'live/a'\nkey = 'k-watch'\n";
-    let edges = config("edge.toml", rule);
-    let cluster = Cluster::start_configured(1, &["--config", &origins], 1, &["--config", &edges]);
+    let cluster = Cluster::with_config(1, "record.streams = ['live/*']", 1, rule);
     let edge = cluster.edges[0].addr;
     let publisher = publish_once_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     publisher.wait(PLAYER).well("ffmpeg publishing");

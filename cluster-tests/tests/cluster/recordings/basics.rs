@@ -27,7 +27,7 @@ fn start(origins: usize, edges: usize) -> Cluster {
 
 fn configured(origins: usize, edges: usize, record: &str) -> Cluster {
     let config = format!("[record]\n{record}");
-    Cluster::start_in(tempfile::tempdir().unwrap(), origins, &config, edges, "")
+    Cluster::with_config(origins, &config, edges, "")
 }
 
 /// Publishes a file to its end.
@@ -162,11 +162,8 @@ fn a_film_is_imported_and_played() {
 
 #[test]
 fn an_import_reports_the_recorded_duration_if_timestamps_restart() {
-    let mut cluster = Cluster::start_with(1, 1, &["--admin", &ports::any()]);
-    let admin = cluster.edges[0]
-        .process
-        .listening("edge-0", "admin")
-        .to_string();
+    let cluster = Cluster::start_with(1, 1, &["--admin", &ports::any()]);
+    let admin = cluster.edges[0].listener("admin").to_string();
     let folder = tempfile::tempdir().unwrap();
     let twice = folder.path().join("twice.flv");
     std::fs::write(
@@ -189,7 +186,7 @@ fn record(admin: &str, args: &[&str]) -> String {
 #[test]
 fn an_operator_has_a_stream_recorded_whichever_origin_carries_it() {
     let mut cluster = Cluster::start_with(3, 1, &["--admin", &ports::any()]);
-    let admin = cluster.edges[0].process.listening("edge-0", "admin");
+    let admin = cluster.edges[0].listener("admin");
     let admin = admin.to_string();
     let _publisher = peer::publish_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     let edge = cluster.edges[0].addr;

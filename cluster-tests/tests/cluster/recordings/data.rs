@@ -8,7 +8,7 @@ use selvage_cluster_tests::lab::feed::{tags, video_frames};
 use selvage_cluster_tests::lab::netstream::{NetStream, is_picture};
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
-use selvage_cluster_tests::lab::{Cluster, SOON, Settings, http, until, until_ok};
+use selvage_cluster_tests::lab::{Cluster, SOON, http, until, until_ok};
 
 fn publish(edge: SocketAddr, name: &str, times: &[u32]) -> NetStream {
     let mut board = NetStream::connect(edge);
@@ -100,13 +100,11 @@ fn a_whiteboard_is_listed_played_and_downloaded_although_its_origin_is_killed() 
     end(board);
     until_file(edge, "live/board", |it| drawn(&tags(it)) == times);
     until_file(edge, "live/single", |it| drawn(&tags(it)) == [0]);
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/recordings", |it| len(&it["recordings"]) == 2);
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/recordings/live/board", |it| it["recording"] == false);
-    site.edges[0].api().until_recorded("live/board", 1);
+    site.api(0).until_recorded("live/board", 1);
 
     assert_eq!(play_board(edge), times);
 
@@ -131,8 +129,8 @@ fn messages_of_a_script_and_messages_before_the_media_are_recorded() {
     };";
     std::fs::create_dir(apps.path().join("room")).unwrap();
     std::fs::write(apps.path().join("room/main.asc"), script).unwrap();
-    let settings = Settings::new(&format!("apps.folder = {:?}", apps.path()));
-    let cluster = Cluster::start_configured(1, &settings.args(), 1, &[]);
+    let settings = format!("apps.folder = {:?}", apps.path());
+    let cluster = Cluster::with_config(1, &settings, 1, "");
     let edge = cluster.edges[0].addr;
     let _guest = Raw::connect(edge, "room").unwrap();
 

@@ -6,20 +6,10 @@ use std::net::SocketAddr;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::peer::{program, publish_fast, publish_once_fast};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, http, until, until_some};
-use tempfile::TempDir;
 
 /// Everything under `live` is recorded. The edges have these access rules.
-fn start(edges: usize, rules: &str) -> (Cluster, TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let config = |name: &str, text: &str| {
-        let path = folder.path().join(name);
-        std::fs::write(&path, text).unwrap();
-        path.to_str().unwrap().to_owned()
-    };
-    let origin = config("origin.toml", "[record]\nstreams = ['live/*']\n");
-    let edge = config("edge.toml", rules);
-    let cluster = Cluster::start_configured(1, &["--config", &origin], edges, &["--config", &edge]);
-    (cluster, folder)
+fn start(edges: usize, rules: &str) -> Cluster {
+    Cluster::with_config(1, "record.streams = ['live/*']", edges, rules)
 }
 
 /// The status and the text with which an edge answers `curl -X DELETE`.
@@ -49,7 +39,7 @@ fn segments(edge: SocketAddr, stream: &str) -> BTreeSet<String> {
 fn users_delete_what_a_rule_lets_them() {
     let rules =
         "[access]\nopen = true\n[[access.allow]]\nmay = ['delete']\non = 'live/a'\nkey = 'k'\n";
-    let (cluster, _config) = start(2, rules);
+    let cluster = start(2, rules);
     let [one, other] = [cluster.edges[0].addr, cluster.edges[1].addr];
     let publishers =
         ["a", "b"].map(|name| publish_once_fast(Fixture::H264, &cluster.url(0, "live", name)));
@@ -86,7 +76,7 @@ fn users_delete_what_a_rule_lets_them() {
 
 #[test]
 fn a_stream_that_is_being_recorded_goes_on_as_a_new_recording() {
-    let (cluster, _config) = start(1, "[[access.allow]]\nmay = ['delete']\n");
+    let cluster = start(1, "[[access.allow]]\nmay = ['delete']\n");
     let edge = cluster.edges[0].addr;
     let mut publisher = publish_fast(Fixture::H264, &cluster.url(0, "live", "a"));
     let before = until_some("there is a recording", PLAYER, || {

@@ -122,11 +122,8 @@ fn a_growing_recording_is_resumed_at_another_edge() {
 #[test]
 fn a_finished_recording_has_one_tag_and_follows_the_rules_of_http() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 2);
-    let admin = cluster.edges[0]
-        .process
-        .listening("edge-0", "admin")
-        .to_string();
+    let cluster = start(folder.path(), 2);
+    let admin = cluster.edges[0].listener("admin").to_string();
     let (one, other) = (cluster.edges[0].addr, cluster.edges[1].addr);
     let mut import = selvage();
     import.args(["record", "import"]).arg(clip(3, 440, ""));
@@ -166,11 +163,8 @@ fn a_finished_recording_has_one_tag_and_follows_the_rules_of_http() {
 #[test]
 fn another_sample_rate_makes_two_files_for_downloads_exports_and_archives() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 1);
-    let admin = cluster.edges[0]
-        .process
-        .listening("edge-0", "admin")
-        .to_string();
+    let cluster = start(folder.path(), 1);
+    let admin = cluster.edges[0].listener("admin").to_string();
     let edge = cluster.edges[0].addr;
     let sources = [case("republished-at-48khz.flv"), clip(3, 880, "-ar 44100")];
     let expected = decoded(Ffmpeg::Legacy, &sources);
@@ -225,11 +219,8 @@ fn another_sample_rate_makes_two_files_for_downloads_exports_and_archives() {
 #[test]
 fn codecs_that_mp4_cannot_carry_are_named() {
     let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 1);
-    let admin = cluster.edges[0]
-        .process
-        .listening("edge-0", "admin")
-        .to_string();
+    let cluster = start(folder.path(), 1);
+    let admin = cluster.edges[0].listener("admin").to_string();
     let edge = cluster.edges[0].addr;
     let old = clip(3, 440, "-c:v flv -c:a nellymoser -ar 22050");
     publish(edge, "camera", &case("g711-audio.flv"));

@@ -25,14 +25,11 @@ fn all_files_have_every_picture_once_though_origins_are_killed_between_them() {
     let temporary = tempfile::tempdir().unwrap();
     let film = encoded("distinct-40s", FILM);
     let folder = temporary.path().join("files");
-    let config = temporary.path().join("origin.toml");
     let text = format!(
         "[record]\nstreams = ['live/*']\nfiles.folder = '{}'\nfiles.length = '10s'\n",
         folder.display()
     );
-    std::fs::write(&config, text).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(3, &args, 1, &[]);
+    let mut cluster = Cluster::with_config(3, &text, 1, "");
     let mut show = Show::start(&cluster, &film);
     let written = folder.join("live/a");
     // Segment boundaries depend on when frames arrive, so the stream goes on until the file is there.

@@ -94,11 +94,9 @@ impl Take {
 }
 
 fn origin_of(site: &Cluster, name: &str) -> usize {
-    let stream = site.edges[0]
-        .api()
-        .until(&format!("/streams/live/{name}"), |it| {
-            it["origin"].is_string()
-        });
+    let stream = site.api(0).until(&format!("/streams/live/{name}"), |it| {
+        it["origin"].is_string()
+    });
     index(&stream["origin"])
 }
 
@@ -140,14 +138,13 @@ fn hand_over(site: &Cluster, fail: impl FnOnce()) {
     ruled.until_left(site, 0);
     requested.until_left(site, 0);
     assert_eq!(commanded.origin(site), 0, "it is not recorded");
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/problems", |it| it["status"] == "critical");
     let command = format!(
         r#"POST /recordings/live/{} {{"record":true}}"#,
         commanded.name
     );
-    site.edges[0].api().must(&command);
+    site.api(0).must(&command);
     commanded.until_left(site, 0);
     let new = Take::start(site, listed.next().unwrap(), "live");
     assert_ne!(new.origin(site), 0);
@@ -193,16 +190,13 @@ fn a_refused_segment_is_recorded_elsewhere_and_a_stream_that_all_refuse_stays() 
         let mut problems = it["problems"].as_array().into_iter().flatten();
         problems.any(|it| it["code"] == "not_recorded")
     };
-    site.edges[0]
-        .api()
+    site.api(0)
         .until(&format!("/streams/live/{nowhere}"), is_reported);
     stays("the stream stays", Duration::from_secs(2), || {
         grants() == [1, 1, 1]
     });
     assert!(is_reported(
-        &site.edges[0]
-            .api()
-            .must(&format!("GET /streams/live/{nowhere}"))
+        &site.api(0).must(&format!("GET /streams/live/{nowhere}"))
     ));
 }
 

@@ -121,8 +121,7 @@ fn segments_in(playlist: &Response) -> Vec<String> {
 
 fn start(folder: &Path) -> Server {
     let config = "access.trust_loopback = true\nrecord.keep_free = '1MiB'";
-    fs::write(folder.join("selvage.toml"), config).unwrap();
-    Server::start(folder)
+    Server::in_folder(folder).config(config).start()
 }
 
 #[test]

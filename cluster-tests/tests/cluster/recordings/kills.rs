@@ -6,7 +6,7 @@
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::feed::video_frames;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, ports, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, Settings, ports, until};
 
 use super::outage::{RATE, Show, owner};
 
@@ -15,12 +15,10 @@ fn an_exported_recording_has_every_live_picture_though_its_origins_were_killed()
     let seconds = std::env::var("SELVAGE_RECORDED_SECONDS");
     let seconds: usize = seconds.map_or(30, |seconds| seconds.parse().unwrap());
     let kills = (seconds / 7).clamp(1, 10);
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("record.toml");
-    std::fs::write(&config, "[record]\nstreams = ['live/*']\n").unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(3, &args, 2, &["--admin", &ports::any()]);
-    let admin = cluster.edges[0].process.listening("edge-0", "admin");
+    let settings = Settings::new("record.streams = ['live/*']");
+    let mut cluster =
+        Cluster::start_configured(3, &settings.args(), 2, &["--admin", &ports::any()]);
+    let admin = cluster.edges[0].listener("admin");
     let file = Fixture::H264.lasting(seconds.try_into().unwrap());
     let mut show = Show::start(&cluster, &file);
     for kill in 1..=kills {
@@ -34,7 +32,7 @@ fn an_exported_recording_has_every_live_picture_though_its_origins_were_killed()
         "the exported file has every picture, once, in order",
         PLAYER,
         || {
-            let file = folder.path().join("a.flv");
+            let file = cluster.folder.path().join("a.flv");
             let mut export = selvage();
             export.args(["record", "export", "live/a", "--admin", &admin.to_string()]);
             Process::spawn("export", export.arg(&file))

@@ -37,7 +37,7 @@ async fn a_player_over_rtmfp_changes_from_a_recording_to_live_without_a_missing_
     let config = folder.path().join("record.toml");
     std::fs::write(&config, "[record]\nstreams = ['live/*']\n").unwrap();
     let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(2, &args, 1, &Settings::LOSSLESS);
+    let cluster = Cluster::start_configured(2, &args, 1, &Settings::LOSSLESS);
     let edge = cluster.edges[0].addr;
     let _publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let mut live = LivePoint::watch(edge, "a");
@@ -45,7 +45,7 @@ async fn a_player_over_rtmfp_changes_from_a_recording_to_live_without_a_missing_
         let list = http::get(edge, "/recordings/live/a/index.m3u8").unwrap();
         list.1.contains("#EXTINF")
     });
-    let addr = cluster.edges[0].process.listening("edge-0", "rtmfp");
+    let addr = cluster.edges[0].listener("rtmfp");
     let target: Target = format!("rtmfp://{addr}/live/a").parse().unwrap();
     // After the end: the newest key frame. If that is only a moment old, the player does not begin in the recording.
     let request = PlayRequest {

@@ -35,7 +35,6 @@ fn of_two_recorded_streams_one_gets_files_and_the_other_loses_its_old_parts() {
         temporary.path().join("recordings"),
         temporary.path().join("archive"),
     );
-    let config = temporary.path().join("origin.toml");
     let text = format!(
         "[record]
         folder = '{}'
@@ -53,9 +52,7 @@ fn of_two_recorded_streams_one_gets_files_and_the_other_loses_its_old_parts() {
         recordings.display(),
         archive.display()
     );
-    std::fs::write(&config, text).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(1, &args, 1, &[]);
+    let mut cluster = Cluster::with_config(1, &text, 1, "");
     // Files are written in the order in which publishes end.
     for (app, name) in [("live", "cam1"), ("lectures", "one")] {
         let publisher = publish_once_fast(Fixture::H264, &cluster.url(0, app, name));

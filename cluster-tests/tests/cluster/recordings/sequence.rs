@@ -83,8 +83,7 @@ fn segments_keep_their_numbers_at_all_edges_after_max_size_has_removed_older_one
 
 #[test]
 fn a_growing_playlist_only_gains_lines_while_its_origin_is_replaced() {
-    let config = Settings::new("record.streams = ['live/*']");
-    let mut cluster = Cluster::start_configured(3, &config.args(), 1, &[]);
+    let mut cluster = Cluster::with_config(3, "record.streams = ['live/*']", 1, "");
     let edge = cluster.edges[0].addr;
     let mut publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let mut last = String::new();

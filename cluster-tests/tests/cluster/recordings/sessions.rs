@@ -47,8 +47,8 @@ fn begin(site: &Cluster) -> (Live, u64) {
     };
     let live = Live::publish(site.public(0), "live", "rec", pace);
     live.go_on(100);
-    let stream = site.origins[0]
-        .api()
+    let stream = site
+        .origin_api(0)
         .until("/streams/live/rec", |it| it["recording"] == true);
     (live, stream["epoch"].as_u64().unwrap())
 }
@@ -60,7 +60,7 @@ fn leave(site: &Cluster, (live, id): (Live, u64)) -> u64 {
 }
 
 fn until_listed(site: &Cluster, id: u64) -> u64 {
-    let api = &site.origins[0].api();
+    let api = &site.origin_api(0);
     api.until("/streams", |it| len(&it["streams"]) == 0);
     api.until("/broadcasts/latest/segments?stream=live/rec", |list| {
         list["recording"] == false && epochs(list).contains(&id)
@@ -71,10 +71,7 @@ fn until_listed(site: &Cluster, id: u64) -> u64 {
 /// Records a publish that no later one joins.
 fn ended_session(site: &Cluster) -> u64 {
     let (live, id) = begin(site);
-    site.command(
-        &site.edges[0].api(),
-        "broadcast stop-recording live/rec latest",
-    );
+    site.command(&site.api(0), "broadcast stop-recording live/rec latest");
     live.finish();
     until_listed(site, id)
 }
@@ -101,7 +98,7 @@ fn an_ended_session_is_not_current_while_the_next_one_has_no_segment() {
 #[test]
 fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
     let mut site = Cluster::plan(1, 1).start();
-    let (api, edge) = (site.edges[0].api(), site.public(0));
+    let (api, edge) = (site.api(0), site.public(0));
     let public = ended_session(&site);
     let public_file = get(edge, ".flv").into_success().unwrap();
     let secret = leave(&site, begin(&site));
@@ -191,7 +188,7 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
 #[test]
 fn a_script_neither_measures_nor_copies_a_hidden_session() {
     let site = Cluster::plan(1, 1).start();
-    let api = &site.origins[0].api();
+    let api = &site.origin_api(0);
     let (_, secret) = (ended_session(&site), ended_session(&site));
     site.command(
         api,
@@ -219,7 +216,7 @@ fn a_script_neither_measures_nor_copies_a_hidden_session() {
 #[test]
 fn one_session_is_deleted_for_good_while_an_origin_is_down() {
     let mut site = Cluster::plan(3, 1).start();
-    let (api, edge) = (site.edges[0].api(), site.public(0));
+    let (api, edge) = (site.api(0), site.public(0));
     let kept = ended_session(&site);
     let first = leave(&site, begin(&site));
     let publish = begin(&site);
@@ -259,7 +256,7 @@ fn one_session_is_deleted_for_good_while_an_origin_is_down() {
 fn an_ended_session_resumes_only_on_a_command() {
     let mut site = Cluster::plan(1, 1).start();
     let (api, stop) = (
-        &site.edges[0].api(),
+        &site.api(0),
         "POST /broadcasts/latest/stop-recording?stream=live/rec",
     );
     assert_eq!(api.ask(stop).0, 409);
@@ -290,7 +287,7 @@ fn an_ended_session_resumes_only_on_a_command() {
 #[test]
 fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
     let site = Cluster::plan(1, 1).start();
-    let (api, edge) = (&site.origins[0].api(), site.public(0));
+    let (api, edge) = (&site.origin_api(0), site.public(0));
     ended_session(&site);
     let mut id = 0;
     for count in 1..=2 {
@@ -344,7 +341,7 @@ fn a_joined_session_is_named_and_exported_from_one_time_to_another() {
 #[test]
 fn an_edge_of_the_previous_release_does_not_show_a_hidden_session() {
     let site = Cluster::plan(1, 1).start();
-    let (api, id) = (&site.origins[0].api(), ended_session(&site));
+    let (api, id) = (&site.origin_api(0), ended_session(&site));
     let earlier = Node::lasting_edge_as(&Launch::earlier(), 1, &[site.origins[0].addr], &[]);
     let status = || get(earlier.addr, &format!(".flv?publish={id}")).status;
     until("the session is served", SOON, || status() == 200);

@@ -33,7 +33,7 @@ impl Studio {
 
     /// Repeats `selvage record VERB live/a` until it succeeds: the hung origin may have been the leader.
     fn command(&mut self, verb: &str) {
-        let admin = self.cluster.edges[1].process.listening("edge-1", "admin");
+        let admin = self.cluster.edges[1].listener("admin");
         let args = ["record", verb, "live/a", "--admin", &admin.to_string()];
         until("the command succeeds", PLAYER, || {
             Process::selvage(verb, args).wait(PLAYER).status.success()

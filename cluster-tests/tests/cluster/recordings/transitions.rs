@@ -12,12 +12,8 @@ use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, http, tier, until};
 
 /// Everything under `live` is recorded.
-fn start() -> (Cluster, tempfile::TempDir) {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("record.toml");
-    std::fs::write(&config, "[record]\nstreams = ['live/*']\n").unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    (Cluster::start_configured(2, &args, 1, &[]), folder)
+fn start() -> Cluster {
+    Cluster::with_config(2, "record.streams = ['live/*']", 1, "")
 }
 
 /// The next pictures, in a row, and when they came: none is missing, and none comes twice.
@@ -50,7 +46,7 @@ fn downloadable(edge: SocketAddr) -> Duration {
 
 #[test]
 fn a_player_that_has_caught_up_with_a_recording_gets_the_live_stream_and_can_still_seek() {
-    let (cluster, _config) = start();
+    let cluster = start();
     let edge = cluster.edges[0].addr;
     let mut publisher = peer::publish(Fixture::H264, &cluster.url(0, "live", "a"));
     let mut live = LivePoint::watch(edge, "a");
@@ -119,7 +115,7 @@ fn a_player_that_has_caught_up_with_a_recording_gets_the_live_stream_and_can_sti
 
 #[test]
 fn play2_goes_on_with_another_rendition_at_its_key_frame() {
-    let (cluster, _config) = start();
+    let cluster = start();
     let edge = cluster.edges[0].addr;
     // Both have the same times, as those of one encoder.
     let mut publisher = program("ffmpeg", "ffmpeg");
@@ -198,7 +194,7 @@ mod timed {
 
     #[test]
     fn a_file_lacks_only_the_newest_seconds_and_a_seek_is_prompt() {
-        let (cluster, _config) = start();
+        let cluster = start();
         let edge = cluster.edges[0].addr;
         let mut feed = Feed::publish(edge, "a", &Fixture::H264.path());
         // One part is complete, and the next one is not.

@@ -56,11 +56,8 @@ fn films_of_all_kinds_are_played_at_every_edge() {
     std::fs::write(at("text.flv"), "This is no film.").unwrap();
     std::fs::write(temporary.path().join("above.flv"), "").unwrap();
 
-    let config = temporary.path().join("origin.toml");
     let vod = format!("[vod]\nfolder = {:?}\n", folder.to_str().unwrap());
-    std::fs::write(&config, vod).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let cluster = Cluster::start_configured(2, &args, 1, &[]);
+    let cluster = Cluster::with_config(2, &vod, 1, "");
     let edge = cluster.edges[0].addr;
     for (name, file) in [
         ("mp4:film.mp4", "film.mp4"),
@@ -168,11 +165,8 @@ fn films_of_newer_codecs_fragmented_ones_and_those_with_any_frame_rate_are_playe
         let made = Process::spawn("ffmpeg making a film", &ffmpeg).wait(PLAYER);
         made.well("ffmpeg making a film");
     }
-    let config = temporary.path().join("origin.toml");
     let vod = format!("[vod]\nfolder = {:?}\n", folder.to_str().unwrap());
-    std::fs::write(&config, vod).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let cluster = Cluster::start_configured(1, &args, 1, &[]);
+    let cluster = Cluster::with_config(1, &vod, 1, "");
     let edge = cluster.edges[0].addr;
     let url = |name: &str| format!("rtmp://{edge}/vod/{name}");
     let h264 = ["obs", "first", "short", "rates"].map(|name| (Ffmpeg::Legacy, name));
@@ -234,11 +228,8 @@ fn sound_with_sbr_has_the_right_rate_and_speed() {
     convert.args(["-c", "copy"]).arg(folder.join("low2.mp4"));
     let converted = Process::spawn("ffmpeg", &convert).wait(PLAYER);
     converted.well("ffmpeg");
-    let config = temporary.path().join("origin.toml");
     let vod = format!("[vod]\nfolder = {:?}\n", folder.to_str().unwrap());
-    std::fs::write(&config, vod).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let cluster = Cluster::start_configured(1, &args, 1, &[]);
+    let cluster = Cluster::with_config(1, &vod, 1, "");
     let edge = cluster.edges[0].addr;
     for name in ["low", "low2"] {
         for url in [

@@ -26,12 +26,9 @@ pub(super) struct Served {
 impl Served {
     pub(super) fn start() -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let config = folder.path().join("origin.toml");
         let vod = folder.path().display();
         let text = format!("record.streams = ['live/*']\nvod.folder = '{vod}'\n");
-        std::fs::write(&config, text).unwrap();
-        let args = ["--config", config.to_str().unwrap()];
-        let cluster = Cluster::start_configured(1, &args, 1, &[]);
+        let cluster = Cluster::with_config(1, &text, 1, "");
         Self { cluster, folder }
     }
 

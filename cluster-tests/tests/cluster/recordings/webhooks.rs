@@ -71,16 +71,13 @@ fn serve(mut socket: &TcpStream, is_taken: bool) -> Value {
 fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() {
     let server = Receiver::start();
     let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("origin.toml");
     let address = format!("http://user:s3same@{}/recorded", server.addr);
     let text = format!(
         "drain_grace = '1s'\n[record]\nstreams = ['live/*']\nnotify_url = '{address}'\n\
          files.folder = '{}'\n",
         folder.path().join("files").display()
     );
-    std::fs::write(&config, text).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(1, &args, 1, &[]);
+    let mut cluster = Cluster::with_config(1, &text, 1, "");
     let all = |stream: &str| {
         let events = ["begin", "done", "file"];
         events.map(|event| (stream.to_owned(), event.to_owned()))
@@ -129,15 +126,12 @@ fn a_server_is_told_when_recordings_begin_and_are_complete_also_at_a_shutdown() 
 #[test]
 fn a_file_is_written_once_though_an_origin_is_killed_meanwhile() {
     let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("origin.toml");
     let files = folder.path().join("files");
     let text = format!(
         "[record]\nstreams = ['live/*']\nfiles.folder = '{}'\nfiles.name = '{{stream}}.flv'\n",
         files.display()
     );
-    std::fs::write(&config, text).unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_configured(3, &args, 1, &[]);
+    let mut cluster = Cluster::with_config(3, &text, 1, "");
     let mut show = Show::start(&cluster, &Fixture::H264.path());
     show.run_to(7);
     let writer = owner(&mut cluster);

@@ -43,8 +43,8 @@ impl Mixed {
         let mut addrs = ports::free(origins.len());
         addrs.sort_by_key(ToString::to_string);
         let origins = origins.iter().enumerate().map(|(number, launch)| {
-            let mut node = Node::founding_as(launch, number, &addrs, &["--config", &origin]);
-            let [addr, fms] = ["admin", "fms_admin"].map(|it| node.process.listening(&node.id, it));
+            let node = Node::founding_as(launch, number, &addrs, &["--config", &origin]);
+            let [addr, fms] = ["admin", "fms_admin"].map(|it| node.listener(it));
             let token = TOKEN.to_owned();
             (node, Api { addr, token }, fms)
         });
@@ -187,6 +187,6 @@ fn edges_of_both_releases_work_with_an_origin_before_and_after_its_update() {
     let (origin, api, _) = &mut mixed.origins[0];
     origin.process.kill();
     origin.start_again_as(&Launch::default());
-    api.addr = origin.process.listening(&origin.id, "admin");
+    api.addr = origin.listener("admin");
     mixed.shows_nodes_and_streams(&[VERSION]);
 }

@@ -50,7 +50,7 @@ impl Person {
         for at in 0..count {
             let edge = (edge + at) % cluster.edges.len();
             let edge = &mut cluster.edges[edge];
-            let door = edge.process.listening(&edge.id, "rtmfp");
+            let door = edge.listener("rtmfp");
             command.arg(format!("rtmfp://{door}/chat{}", how.query));
         }
         if let Some(id) = how.to {
@@ -152,15 +152,8 @@ fn carried(cluster: &Cluster) -> u64 {
 
 #[test]
 fn only_clients_with_the_key_are_introduced_if_a_rule_says_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
-    std::fs::write(
-        &config,
-        "[[access.allow]]\nmay = ['peer']\nkey = 's3cret'\n",
-    )
-    .unwrap();
-    let config = ["--config", config.to_str().unwrap()];
-    let mut cluster = Cluster::start_with(1, 2, &config);
+    let rule = "[[access.allow]]\nmay = ['peer']\nkey = 's3cret'\n";
+    let mut cluster = Cluster::with_config(1, "", 2, rule);
     let invited = Coming {
         query: "?key=s3cret",
         ..Coming::default()

@@ -1,10 +1,8 @@
 //! RTMFP clients are introduced to each other, at the same edge or at different ones.
 
-use std::io::Write;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::datagrams::Datagrams;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::raw::amf::Amf;
@@ -16,13 +14,12 @@ const IN_VAIN: Duration = Duration::from_secs(2);
 /// The longest wait for one client before the next one's turn.
 const TURN: Duration = Duration::from_millis(2);
 
-fn rtmfp(edge: &mut Node) -> SocketAddr {
-    let id = edge.id.clone();
-    edge.process.listening(&id, "rtmfp")
-}
-
-fn doors(cluster: &mut Cluster) -> Vec<SocketAddr> {
-    cluster.edges.iter_mut().map(rtmfp).collect()
+fn doors(cluster: &Cluster) -> Vec<SocketAddr> {
+    cluster
+        .edges
+        .iter()
+        .map(|edge| edge.listener("rtmfp"))
+        .collect()
 }
 
 /// Runs both clients until they have a session with each other. Returns the time it took, or
@@ -60,8 +57,8 @@ fn meet_at_last(a: &mut Datagrams, b: &mut Datagrams, via: SocketAddr) -> Durati
 
 #[test]
 fn clients_are_introduced_at_one_edge_and_across_edges() {
-    let mut cluster = Cluster::start(2, 2);
-    let doors = doors(&mut cluster);
+    let cluster = Cluster::start(2, 2);
+    let doors = doors(&cluster);
     // Several of each, so that they use several shards.
     for (here, there) in [(0, 0), (0, 1), (1, 0), (0, 0), (0, 1), (1, 0)] {
         let mut a = Datagrams::connect(doors[here], "live").unwrap();
@@ -78,8 +75,8 @@ fn clients_are_introduced_at_one_edge_and_across_edges() {
 
 #[test]
 fn unknown_peers_are_not_found_and_clients_without_a_session_are_introduced_too() {
-    let mut cluster = Cluster::start(1, 2);
-    let doors = doors(&mut cluster);
+    let cluster = Cluster::start(1, 2);
+    let doors = doors(&cluster);
     let mut a = Datagrams::connect(doors[0], "live").unwrap();
     let mut b = Datagrams::connect(doors[1], "live").unwrap();
     a.seek(&[7; 32], doors[0]);
@@ -93,7 +90,7 @@ fn unknown_peers_are_not_found_and_clients_without_a_session_are_introduced_too(
 #[test]
 fn a_peer_is_lost_with_its_edge_and_found_at_its_next_one() {
     let mut cluster = Cluster::start(2, 3);
-    let doors = doors(&mut cluster);
+    let doors = doors(&cluster);
     let identity = Datagrams::identity().unwrap();
     let connect = |door| Datagrams::connect_as(identity.clone(), door, "live", &[]).unwrap();
     let mut b = connect(doors[1]);
@@ -120,7 +117,7 @@ fn a_frozen_edge_does_not_hide_the_new_location_of_its_peer() {
 /// Returns how long it takes to find a peer that has left a frozen edge.
 fn find_beside_a_frozen_edge() -> Duration {
     let mut cluster = Cluster::start(1, 3);
-    let doors = doors(&mut cluster);
+    let doors = doors(&cluster);
     let identity = Datagrams::identity().unwrap();
     let connect = |door| Datagrams::connect_as(identity.clone(), door, "live", &[]).unwrap();
     let _old = connect(doors[1]);
@@ -133,7 +130,7 @@ fn find_beside_a_frozen_edge() -> Duration {
 #[test]
 fn peers_are_found_through_whichever_origin_is_left() {
     let mut cluster = Cluster::start(2, 2);
-    let doors = doors(&mut cluster);
+    let doors = doors(&cluster);
     let mut a = Datagrams::connect(doors[0], "live").unwrap();
     let mut b = Datagrams::connect(doors[1], "live").unwrap();
     // All edges report their clients again to an origin that has restarted without state.
@@ -150,12 +147,9 @@ fn peers_are_found_through_whichever_origin_is_left() {
 
 #[test]
 fn the_edge_of_a_peer_decides_about_introductions_and_a_key_about_connections() {
-    let mut file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
-    file.write_all(b"[rtmfp]\npeers = 'same-app'\ndeveloper_key = 's3cret'\n")
-        .unwrap();
-    let path = file.path().display().to_string();
-    let mut cluster = Cluster::start_with(1, 2, &["--config", &path]);
-    let doors = doors(&mut cluster);
+    let config = "[rtmfp]\npeers = 'same-app'\ndeveloper_key = 's3cret'\n";
+    let cluster = Cluster::with_config(1, "", 2, config);
+    let doors = doors(&cluster);
     let connect = |door, app, args: &[Amf]| {
         Datagrams::connect_as(Datagrams::identity().unwrap(), door, app, args)
     };

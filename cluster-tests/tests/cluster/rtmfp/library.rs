@@ -240,9 +240,8 @@ async fn a_client_falls_back_to_rtmp_within_three_seconds_if_udp_is_blocked() {
 
 #[tokio::test]
 async fn an_edge_learns_at_once_that_a_client_has_gone() {
-    let settings = Settings::new("publish.timeout = '1h'");
-    let mut cluster = Cluster::start_with(1, 1, &settings.args());
-    let edge = cluster.edges[0].process.listening("edge-0", "rtmfp");
+    let cluster = Cluster::with_config(1, "", 1, "publish.timeout = '1h'");
+    let edge = cluster.edges[0].listener("rtmfp");
     let target: Target = format!("rtmfp://{edge}/live/left").parse().unwrap();
     let first = Publisher::open(&target, &Options::publisher())
         .await

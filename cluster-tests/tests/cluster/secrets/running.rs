@@ -190,7 +190,7 @@ fn a_running_cluster_shows_no_secret() {
     );
     let mut cluster = Cluster::start_configured(1, &["--config", &origin], 1, &["--config", &edge]);
     let (origin, edge) = (&mut cluster.origins[0], &mut cluster.edges[0]);
-    let admins = [&mut *origin, &mut *edge].map(|it| it.process.listening(&it.id, "admin"));
+    let admins = [&mut *origin, &mut *edge].map(|it| it.listener("admin"));
     let api = Api {
         addr: admins[1],
         token: canary("admin.token_file"),
@@ -208,7 +208,7 @@ fn a_running_cluster_shows_no_secret() {
     }
     let _live = Live::publish(edge.addr, "live", "cnry-key!(1),*$~", Pace::real());
     assert_ne!(http::get(edge.addr, "/live/a.flv").unwrap().0, 200);
-    let fms = origin.process.listening(&origin.id, "fms_admin");
+    let fms = origin.listener("fms_admin");
     let login = format!(
         "/admin/ping?auser=ann&apswd={}",
         url::encode(&canary("login"))
@@ -292,11 +292,11 @@ fn a_running_cluster_shows_no_secret() {
 #[test]
 fn a_rotated_key_does_not_become_a_name_where_publishing_needs_no_key() {
     let site = Cluster::plan(1, 1).start();
-    let issued = site.edges[0]
-        .api()
+    let issued = site
+        .api(0)
         .must(r#"POST /keys {"name":"amy","as":"live/amy"}"#);
     let old = issued["key"].as_str().unwrap();
-    site.edges[0].api().must("POST /keys/amy/rotate");
+    site.api(0).must("POST /keys/amy/rotate");
     let mut raw = Raw::connect(site.public(0), "live").unwrap();
     let stream = raw.create_stream().unwrap();
     assert_ne!(raw.publish(stream, old).unwrap(), "NetStream.Publish.Start");

@@ -28,11 +28,9 @@ fn ffmpeg_plays_h264_and_hevc_through_loss() {
             let (site, edge) = (&site, weather.addr());
             scope.spawn(move || {
                 let _encoder = peer::publish(fixture, &site.url(0, "live", name));
-                site.edges[1]
-                    .api()
-                    .until(&format!("/streams/live/{name}"), |it| {
-                        it["seconds"].as_u64() >= Some(2)
-                    });
+                site.api(1).until(&format!("/streams/live/{name}"), |it| {
+                    it["seconds"].as_u64() >= Some(2)
+                });
                 let played = decode_video(FFMPEG, &url(edge, "", id), 4);
                 is_part_of(&frames_of(fixture), &played);
             });
@@ -49,10 +47,10 @@ fn a_player_is_listed_and_ends_with_its_stream() {
         Caller::call(edge, "read:live/a", None).ok()
     })
     .keep();
-    site.edges[0].api().until("/streams/live/a", |it| {
+    site.api(0).until("/streams/live/a", |it| {
         it["viewers_by_protocol"]["srt"] == 1
     });
-    site.edges[0].api().until("/clients", |it| {
+    site.api(0).until("/clients", |it| {
         it["clients"][1]["srt"]["round_trip_ms"].is_u64()
     });
     encoder.terminate();

@@ -87,7 +87,7 @@ fn ffmpeg_publishes_b_frames_and_hevc_with_encryption_across_the_wrap_of_the_clo
         scope.spawn(|| has_the_frames_of(Fixture::H264, other, "a"));
         has_the_frames_of(Fixture::Hevc, other, "b");
     });
-    let stream = site.edges[1].api().until("/streams/live/b", |it| {
+    let stream = site.api(1).until("/streams/live/b", |it| {
         it["publisher"]["srt"]["round_trip_ms"].is_u64()
     });
     let publisher = &stream["publisher"];
@@ -110,7 +110,7 @@ fn no_frame_is_missing_with_loss_and_delay_while_the_origin_is_killed() {
         &[],
         &url(weather.addr(), "", "publish:live/a"),
     );
-    let (api, other) = (site.edges[1].api(), site.public(1));
+    let (api, other) = (site.api(1), site.public(1));
     let before = api.until("/streams/live/a", |it| {
         it["video"].is_object() && it["origin"].is_string()
     });
@@ -158,23 +158,19 @@ fn a_second_encoder_stands_by_and_a_lost_one_frees_its_name() {
     let start = |edge, id| publish(Fixture::H264, &[], &url(edge, "", id));
     let viewer = Viewer::play(site.public(1), "live", "a");
     let mut first = start(site.srt(0), "live/a?publisher=t");
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/streams/live/a", |it| it["video"].is_object());
     let mut second = start(site.srt(1), "live/a?publisher=t");
     until("the second one stands by", PLAYER, || {
         site.edges[1].process.stderr().contains("standing by")
     });
     first.kill();
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/streams/live/a", |it| it["edge"] == "edge-1");
     let count = viewer.count();
     until("the viewer goes on", PLAYER, || viewer.count() > count + 50);
 
-    site.edges[1]
-        .api()
-        .must(r#"POST /kicks {"stream":"live/a"}"#);
+    site.api(1).must(r#"POST /kicks {"stream":"live/a"}"#);
     until("a kicked encoder ends", PLAYER, || second.ended().is_some());
 }
 
@@ -232,7 +228,7 @@ mod needs_system {
             Some(("", "ten-or-more-characters")),
         );
         until_costly("OBS has started and publishes", PLAYER, || {
-            let (_, stream) = site.edges[0].api().ask("GET /streams/live/amy");
+            let (_, stream) = site.api(0).ask("GET /streams/live/amy");
             (stream["video"]["width"] == 320).then_some(())
         });
         let played = decode(

@@ -2,7 +2,7 @@
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::collector::Collector;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Settings, ports, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, ports, until};
 use srt::{CallError, Reason};
 
 use super::caller::Caller;
@@ -23,12 +23,12 @@ fn each_refusal_has_its_reason_a_log_line_and_a_span() {
     let (collector, folder) = (Collector::start(), tempfile::tempdir().unwrap());
     let file = folder.path().join("passphrase");
     std::fs::write(&file, PASSPHRASE).unwrap();
-    let settings = Settings::new(&format!(
+    let settings = format!(
         "srt.passphrase_file = {file:?}\nlimits.guesses_per_second = 0\npublish.timeout = '60s'\ndrain_grace = '1h'\n{}\n\
          [[access.allow]]\nmay = ['publish']\nkey = 's3cret-key'",
         std::fs::read_to_string(collector.config()).unwrap()
-    ));
-    let mut cluster = Cluster::start_with(1, 1, &settings.args());
+    );
+    let mut cluster = Cluster::with_config(1, "", 1, &settings);
     let edge = cluster.srt(0);
     let call = |id| Caller::call(edge, id, Some(PASSPHRASE));
     let holder = call("#!::r=live/taken,m=publish,u=s3cret-key,s=s3cret-key")
@@ -132,8 +132,7 @@ fn wrong_passphrases_of_an_address_are_limited_and_srt_can_have_its_own_port() {
         "srt.passphrase_file = {file:?}\nlimits.guesses_per_second = 1\nlisten.srt = '{}'",
         ports::free(1)[0]
     );
-    let settings = Settings::new(&keys);
-    let cluster = Cluster::start_with(1, 1, &settings.args());
+    let cluster = Cluster::with_config(1, "", 1, &keys);
     let edge = cluster.srt(0);
     assert_ne!(edge, cluster.rtmfp(0));
     let mut reasons =

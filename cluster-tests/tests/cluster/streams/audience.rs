@@ -6,19 +6,9 @@ use std::time::Duration;
 use rustix::process::{Pid, Resource, Rlimit, prlimit};
 use selvage_cluster_tests::lab::peer::rtmpdump;
 use selvage_cluster_tests::lab::{Cluster, Live, Pace, SOON, Viewer, until};
-use tempfile::TempDir;
 
 /// The messages of two groups of pictures.
 const A_WHILE: usize = 150;
-
-/// One origin and two edges with this configuration.
-fn cluster(config: &str) -> (Cluster, TempDir) {
-    let folder = TempDir::new().unwrap();
-    let file = folder.path().join("edge.toml");
-    fs::write(&file, config).unwrap();
-    let cluster = Cluster::start_with(1, 2, &["--config", file.to_str().unwrap()]);
-    (cluster, folder)
-}
 
 /// Bytes that a process has read from files. `sendfile` counts, `recv` does not.
 fn read_from_files(pid: u32) -> u64 {
@@ -29,7 +19,7 @@ fn read_from_files(pid: u32) -> u64 {
 
 #[test]
 fn frames_that_wait_at_the_edge_of_the_publisher_all_arrive() {
-    let (cluster, _folder) = cluster("publish.coalesce = \"400ms\"");
+    let cluster = Cluster::with_config(1, "", 2, "publish.coalesce = \"400ms\"");
     let viewer = Viewer::play(cluster.edges[1].addr, "live", "a");
     let live = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     live.go_on(A_WHILE);
@@ -55,7 +45,7 @@ mod needs_system {
 
     #[test]
     fn a_large_audience_is_served_from_a_file_unless_the_size_of_files_is_limited() {
-        let (cluster, folder) = cluster("shards = 1");
+        let cluster = Cluster::with_config(1, "", 2, "shards = 1");
         let (edge, pid) = (cluster.edges[1].addr, cluster.edges[1].process.id());
         let pace = Pace {
             key_bytes: 150_000,
@@ -63,7 +53,7 @@ mod needs_system {
         };
         let live = Live::publish(cluster.edges[0].addr, "live", "a", pace);
         // The edge visits its oldest viewer last, so that one gets what others have put into the file.
-        let dumped = folder.path().join("a.flv");
+        let dumped = cluster.folder.path().join("a.flv");
         let _rtmpdump = rtmpdump(&cluster.url(1, "live", "a"), &dumped);
         until("rtmpdump plays", SOON, || {
             fs::metadata(&dumped).is_ok_and(|file| file.len() > 0)

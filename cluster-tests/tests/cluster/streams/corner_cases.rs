@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::{Message, Raw, header, kind};
-use selvage_cluster_tests::lab::{
-    Cadence, Cluster, Live, Pace, SOON, Settings, Viewer, ports, until,
-};
+use selvage_cluster_tests::lab::{Cadence, Cluster, Live, Pace, SOON, Viewer, ports, until};
 
 /// The size of the largest supported message.
 const MESSAGE_MAX: usize = 8 << 20;
@@ -175,8 +173,7 @@ fn two_large_messages_that_end_in_one_segment_are_both_complete() {
 
 #[test]
 fn a_name_published_again_on_the_same_connection_goes_on_for_its_viewers() {
-    let settings = Settings::new("play.republish_wait = '1h'");
-    let cluster = Cluster::start_with(2, 2, &settings.args());
+    let cluster = Cluster::with_config(2, "", 2, "play.republish_wait = '1h'");
     for name in ["a", "b", "c", "d"] {
         let edge = |number: usize| cluster.edges[number].addr;
         let stay = [0, 1].map(|number| Viewer::play(edge(number), "live", name));
@@ -216,8 +213,7 @@ fn a_name_published_again_on_the_same_connection_goes_on_for_its_viewers() {
 
 #[test]
 fn a_viewer_that_joins_after_the_end_gets_nothing_of_the_ended_publish() {
-    let settings = Settings::new("play.republish_wait = '500ms'");
-    let cluster = Cluster::start_with(2, 2, &settings.args());
+    let cluster = Cluster::with_config(2, "", 2, "play.republish_wait = '500ms'");
     for name in ["a", "b", "c", "d"] {
         let edge = |number: usize| cluster.edges[number].addr;
         let stay = [0, 1].map(|number| Viewer::play(edge(number), "live", name));

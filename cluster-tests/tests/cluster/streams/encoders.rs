@@ -11,7 +11,7 @@ use selvage_cluster_tests::lab::peer::{self, Ffmpeg, Nginx, program};
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind, until_closed};
 use selvage_cluster_tests::lab::{
-    Cadence, Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Viewer, tier, until,
+    Cadence, Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, tier, until,
 };
 
 const START: &str = "NetStream.Publish.Start";
@@ -111,11 +111,9 @@ fn a_publisher_that_does_not_read_what_it_plays_still_publishes_and_loses_its_na
 
 #[test]
 fn an_encoder_with_a_token_soon_replaces_its_own_dead_connection() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edge.toml");
     // Only the shorter timeout for a client with the same address is short enough.
-    std::fs::write(&file, "[publish]\ntimeout = \"1h\"\n").unwrap();
-    let cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
+    let settings = "[publish]\ntimeout = \"1h\"\n";
+    let cluster = Cluster::with_config(1, "", 1, settings);
     let name = "a?publisher=me";
     let mut first = peer::publish(Fixture::H264, &cluster.url(0, "live", name));
     let viewer = Viewer::play(cluster.edges[0].addr, "live", "a");
@@ -160,8 +158,8 @@ fn media_that_follow_publish_without_waiting_reach_every_viewer() {
 #[test]
 fn an_encoder_that_ignores_its_refusal_is_disconnected() {
     // The holder keeps its name even if it stalls while another client asks for it.
-    let settings = Settings::new("publish.timeout = '1h'");
-    let cluster = Cluster::start_with(1, 1, &settings.args());
+    let settings = "publish.timeout = '1h'";
+    let cluster = Cluster::with_config(1, "", 1, settings);
     let _holder = Live::publish(cluster.edges[0].addr, "live", "a", Pace::real());
     let mut deaf = Raw::connect_from_elsewhere(cluster.edges[0].addr, "live").unwrap();
     let stream = deaf.create_stream().unwrap();
@@ -218,11 +216,7 @@ fn size_of(file: &Path) -> u64 {
 
 #[test]
 fn clients_are_not_promised_a_recording_that_is_not_made() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("origin.toml");
-    std::fs::write(&config, "[record]\non_request = false\n").unwrap();
-    let args = ["--config", config.to_str().unwrap()];
-    let cluster = Cluster::start_configured(1, &args, 1, &[]);
+    let cluster = Cluster::with_config(1, "record.on_request = false", 1, "");
     for how in ["record", "append"] {
         let mut raw = Raw::connect(cluster.edges[0].addr, "live").unwrap();
         let stream = raw.create_stream().unwrap();
@@ -238,8 +232,7 @@ fn clients_are_not_promised_a_recording_that_is_not_made() {
 
 #[test]
 fn an_edge_that_drains_ends_with_its_last_client() {
-    let settings = Settings::new("drain_grace = '1h'");
-    let mut cluster = Cluster::start_with(1, 2, &settings.args());
+    let mut cluster = Cluster::with_config(1, "", 2, "drain_grace = '1h'");
     let _publisher = Live::publish(cluster.edges[1].addr, "live", "a", Pace::real());
     let edge = &mut cluster.edges[0];
     let viewers = [(); 3].map(|()| Viewer::play(edge.addr, "live", "a"));
@@ -290,8 +283,8 @@ fn a_client_that_exceeds_a_limit_learns_which() {
 #[test]
 fn the_log_explains_a_missing_picture() {
     // The holder keeps its name even if it stalls while another client asks for it.
-    let settings = Settings::new("publish.timeout = '1h'");
-    let cluster = Cluster::start_with(1, 1, &settings.args());
+    let settings = "publish.timeout = '1h'";
+    let cluster = Cluster::with_config(1, "", 1, settings);
     let edge = cluster.edges[0].addr;
     let log = || cluster.edges[0].process.stderr();
     let _viewer = Viewer::play(edge, "live", "nobody");
@@ -322,11 +315,9 @@ fn the_log_explains_a_missing_picture() {
 /// A shard with so many frames leaves sound in the sockets of encoders until a picture is expected.
 #[test]
 fn an_encoder_at_a_busy_edge_loses_nothing_and_its_end_is_noticed() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edge.toml");
     // The holder keeps its name even if it stalls while another client asks for it.
-    std::fs::write(&file, "shards = 1\npublish.timeout = '1h'\n").unwrap();
-    let cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
+    let settings = "shards = 1\npublish.timeout = '1h'\n";
+    let cluster = Cluster::with_config(1, "", 1, settings);
     let edge = cluster.edges[0].addr;
     let load = format!("bench publishers --addr {edge} --streams 40 --bits 150000");
     let load = Process::selvage("publishers", load.split(' '));
@@ -396,10 +387,7 @@ mod needs_system {
 
     #[test]
     fn encoders_notice_that_no_origin_takes_their_stream() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("edge.toml");
-        std::fs::write(&file, "[publish]\nkeep = \"2s\"\n").unwrap();
-        let mut cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
+        let mut cluster = Cluster::with_config(1, "", 1, "[publish]\nkeep = \"2s\"\n");
         let url = |name| cluster.url(0, "live", name);
         let mut encoders = [
             peer::publish(Fixture::H264, &url("ffmpeg")),
@@ -422,12 +410,9 @@ mod needs_system {
 
     #[test]
     fn viewers_are_told_at_once_when_an_encoder_ends_its_stream() {
-        let folder = tempfile::tempdir().unwrap();
-        let config = folder.path().join("edge.toml");
         // Viewers of a lost publisher wait longer than this test takes.
         let waits = "[play]\nrepublish_wait = \"1s\"\ninterrupted = \"10m\"\n";
-        std::fs::write(&config, waits).unwrap();
-        let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
+        let cluster = Cluster::with_config(1, "", 2, waits);
         // GStreamer's own client sends the chosen commands; librtmp, as in OBS, and FFmpeg send
         // FCUnpublish and deleteStream.
         let sinks = [

@@ -644,10 +644,8 @@ fn the_health_page_survives_invalid_connections() {
 
 #[test]
 fn too_many_connections_of_one_address_are_refused_and_others_stay() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("edge.toml");
-    std::fs::write(&file, "[limits]\nconnections_per_address = 20\n").unwrap();
-    let cluster = Cluster::start_with(1, 1, &["--config", file.to_str().unwrap()]);
+    let settings = "[limits]\nconnections_per_address = 20\n";
+    let cluster = Cluster::with_config(1, "", 1, settings);
     let edge = cluster.edges[0].addr;
     let kept: Vec<Raw> = (0..20)
         .map(|_| Raw::connect(edge, "live").unwrap())

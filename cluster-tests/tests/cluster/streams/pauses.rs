@@ -31,7 +31,7 @@ fn pace() -> Pace {
 fn a_publish_at_an_edge_that_was_counted_as_lost_continues_and_is_recorded_whole() {
     let origin = Settings::new(&format!("[cluster]\nedge_lease = '2s'\n{PINGS}"));
     let mut cluster = Cluster::start_configured(1, &origin.args(), 2, &["--admin", &ports::any()]);
-    let admin = cluster.edges[1].process.listening("edge-1", "admin");
+    let admin = cluster.edges[1].listener("admin");
     let live = Live::record(cluster.edges[0].addr, "a", pace());
     let viewer = Viewer::play(cluster.edges[1].addr, "live", "a");
     live.go_on(3 * SECOND);
@@ -75,7 +75,7 @@ fn an_origin_that_wakes_takes_its_stream_back_without_a_gap_in_the_recording() {
     let (edge, admin) = (Settings::new(PINGS), ports::any());
     let edge_args = [&edge.args()[..], &["--admin", &admin]].concat();
     let mut cluster = Cluster::start_configured(2, &origin.args(), 1, &edge_args);
-    let admin = cluster.edges[0].process.listening("edge-0", "admin");
+    let admin = cluster.edges[0].listener("admin");
     let live = Live::record(cluster.edges[0].addr, "a", pace());
     let grants = |origin: &Node| origin.process.stderr().matches("granted").count();
     let owner = until_some("an origin carries the stream", SOON, || {

@@ -11,7 +11,7 @@ use selvage_cluster_tests::lab::playback::{
     plays, plays_from_both_edges, until_on_air, until_sent,
 };
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{Cluster, Dev, PLAYER, Process, Settings, until};
+use selvage_cluster_tests::lab::{Cluster, Dev, PLAYER, Process, until};
 
 #[test]
 fn five_seconds_between_key_frames_play_from_both_edges() {
@@ -114,8 +114,7 @@ mod needs_system {
 
     #[test]
     fn rtmpdump_records_until_the_publisher_leaves() {
-        let settings = Settings::new("play.interrupted = '1s'");
-        let cluster = Cluster::start_with(2, 2, &settings.args());
+        let cluster = Cluster::with_config(2, "", 2, "play.interrupted = '1s'");
         let folder = tempfile::tempdir().unwrap();
         let file = folder.path().join("dump.flv");
         let publisher = peer::publish_fast(Fixture::H264, &cluster.url(0, "live", "a"));

@@ -19,8 +19,7 @@ use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::live::is_key;
 use selvage_cluster_tests::lab::raw::{Message, Raw, kind};
 use selvage_cluster_tests::lab::{
-    Cadence, Cluster, Live, PLAYER, Pace, SOON, Settings, Viewer, peer, stays, tier, until,
-    until_some,
+    Cadence, Cluster, Live, PLAYER, Pace, SOON, Viewer, peer, stays, tier, until, until_some,
 };
 
 const START: &str = "NetStream.Publish.Start";
@@ -142,8 +141,8 @@ fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
 fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epoch() {
     let form = form();
     // A holder that has sent nothing keeps its name, however slow its thread is.
-    let settings = Settings::new("publish.timeout = '1h'");
-    let mut cluster = Cluster::start_with(3, 3, &settings.args());
+    let settings = "publish.timeout = '1h'";
+    let mut cluster = Cluster::with_config(3, "", 3, settings);
     let edges: Vec<_> = cluster.edges.iter().map(|edge| edge.addr).collect();
     let stop = Arc::new(AtomicBool::new(false));
     let holders: Arc<Vec<AtomicUsize>> = Arc::new((0..20).map(|_| AtomicUsize::new(0)).collect());
@@ -431,8 +430,8 @@ fn pace_of(key_bytes: u32) -> Pace {
 #[test]
 fn a_standby_with_the_same_token_takes_over_without_a_gap_for_viewers() {
     // The holder keeps its name even if it stalls while another client asks for it.
-    let settings = Settings::new("publish.timeout = '1h'");
-    let cluster = Cluster::start_with(3, 2, &settings.args());
+    let settings = "publish.timeout = '1h'";
+    let cluster = Cluster::with_config(3, "", 2, settings);
     let edges = [cluster.edges[0].addr, cluster.edges[1].addr];
     for (round, (first, second)) in [(0, 1), (0, 0), (1, 0)].into_iter().enumerate() {
         let name = format!("stood{round}");

@@ -13,7 +13,7 @@ use selvage_cluster_tests::lab::players::{Kind, Player};
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::{Message, kind};
 use selvage_cluster_tests::lab::{
-    Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Viewer, ports, stays, until, until_some,
+    Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, ports, stays, until, until_some,
 };
 
 const PUBLISHED: &str = "NetStream.Play.PublishNotify";
@@ -82,19 +82,12 @@ fn is_of(sent: &[Message], message: &Message) -> bool {
     sent.iter().any(|sent| sent.body == message.body)
 }
 
-fn small(key_bytes: u32) -> Pace {
-    Pace {
-        key_bytes,
-        ..Pace::real()
-    }
-}
-
 #[test]
 fn viewers_of_a_lost_publisher_wait_for_the_next_on_a_continuous_clock() {
     let cluster = Cluster::start(2, 3);
     let edges: Vec<SocketAddr> = cluster.edges.iter().map(|edge| edge.addr).collect();
     for (name, first, second) in [("same", 0, 0), ("other", 0, 1), ("third", 1, 0)] {
-        let old = Live::publish(edges[first], "live", name, small(4_000));
+        let old = Live::publish(edges[first], "live", name, Pace::with_key_bytes(4_000));
         let viewers: Vec<Viewer> = edges
             .iter()
             .map(|edge| Viewer::play(*edge, "live", name))
@@ -123,7 +116,7 @@ fn viewers_of_a_lost_publisher_wait_for_the_next_on_a_continuous_clock() {
             .collect();
         wait_on();
         let least = left.elapsed();
-        let new = Live::publish(edges[second], "live", name, small(6_000));
+        let new = Live::publish(edges[second], "live", name, Pace::with_key_bytes(6_000));
         new.go_on(10);
         let first = new.newest();
         viewers.iter().for_each(|viewer| viewer.until_got(&first));
@@ -162,11 +155,8 @@ fn viewers_of_a_lost_publisher_wait_for_the_next_on_a_continuous_clock() {
 
 #[test]
 fn viewers_are_notified_of_the_end_if_no_publisher_follows_in_time() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = folder.path().join("edge.toml");
     let waits = "[play]\nrepublish_wait = \"1s\"\ninterrupted = \"4s\"\n";
-    std::fs::write(&config, waits).unwrap();
-    let cluster = Cluster::start_with(1, 2, &["--config", config.to_str().unwrap()]);
+    let cluster = Cluster::with_config(1, "", 2, waits);
     for (name, wait) in [("ended", 1), ("lost", 4)] {
         let viewer = Viewer::play(cluster.edges[1].addr, "live", name);
         let mut encoder = peer::publish(Fixture::H264, &cluster.url(0, "live", name));
@@ -225,8 +215,8 @@ mod needs_system {
     #[test]
     fn players_continue_with_the_next_publisher_after_a_loss_a_restart_and_the_end_of_an_edge() {
         // A slow machine needs a while to start an encoder.
-        let settings = Settings::new("play.republish_wait = '1m'");
-        let mut cluster = Cluster::start_with(1, 3, &settings.args());
+        let settings = "play.republish_wait = '1m'";
+        let mut cluster = Cluster::with_config(1, "", 3, settings);
         let url = |edge: usize| format!("rtmp://{}/live/a", cluster.edges[edge].addr);
         let urls = [url(0), url(1), url(2)];
         let (first, other) = (Fixture::H264.path(), other_settings());

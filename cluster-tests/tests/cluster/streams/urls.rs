@@ -11,7 +11,7 @@ use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::selvage;
 use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::{
-    Cluster, Live, PLAYER, Pace, Process, SOON, Settings, Viewer, ports, until, until_some,
+    Cluster, Live, PLAYER, Pace, Process, SOON, Viewer, ports, until, until_some,
 };
 
 /// A recording of this size contains video.
@@ -187,8 +187,8 @@ fn published(edge: &Node) -> Vec<String> {
 #[test]
 fn untidy_addresses_are_the_same_stream() {
     // The holder keeps its name even if it stalls while another client asks for it.
-    let settings = Settings::new("publish.timeout = '1h'");
-    let cluster = Cluster::start_with(1, 2, &settings.args());
+    let settings = "publish.timeout = '1h'";
+    let cluster = Cluster::with_config(1, "", 2, settings);
     let (here, there) = (cluster.edges[0].addr, cluster.edges[1].addr);
     // The whole address as the server, without a key.
     let live = Live::publish(here, "live/room1/a?key=k", "", Pace::real());

@@ -76,7 +76,7 @@ fn a_destination_that_names_no_codecs_gets_aac_for_ac_3() {
         "[[push]]\nstreams = 'live/a'\nurl = 'rtmp://{}/live/a'\n",
         destination.rtmp
     );
-    let site = Cluster::plan(1, 1).with(&(with_ffmpeg() + &rule)).start();
+    let site = Cluster::plan(1, 1).start_with(&(with_ffmpeg() + &rule));
     let (input, output) = (path("ac3"), url(site.srt(0), "", "live/a"));
     let _encoder = encoder(
         FFMPEG,
@@ -91,15 +91,14 @@ fn a_destination_that_names_no_codecs_gets_aac_for_ac_3() {
 fn mp2_that_is_converted_is_no_problem() {
     let site = Cluster::plan(1, 1)
         .edge_keys("problems.stall = '2s'")
-        .with(&with_ffmpeg())
-        .start();
+        .start_with(&with_ffmpeg());
     let (input, output) = (path("plain"), url(site.srt(0), "", "live/a"));
     let line = format!("-re -stream_loop -1 -i {input} -c:v copy -c:a mp2 -f mpegts {output}");
     let _encoder = encoder(FFMPEG, &line);
     site.until_job("browsers.aac", |it| it["state"] == "running");
     let is_quiet = || {
-        !site.edges[0]
-            .api()
+        !site
+            .api(0)
             .must("GET /problems")
             .to_string()
             .contains("not_in_hls")
@@ -150,7 +149,7 @@ mod needs_system {
 
     #[test]
     fn audio_that_browsers_cannot_play_is_converted_without_a_rule() {
-        let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+        let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());
         let (edge, srt) = (site.public(0), site.srt(0));
         let streams = [
             ("live/a", "ac3"),
@@ -174,7 +173,7 @@ mod needs_system {
             );
         }
         plays(&streams.map(|(stream, _)| format!("http://{edge}/{stream}")));
-        site.edges[0].api().until("/problems", |it| {
+        site.api(0).until("/problems", |it| {
             let all = it["problems"].as_array().unwrap().iter();
             let open: Vec<_> = all.filter(|it| it["code"] == "not_in_browsers").collect();
             matches!(open[..], [it] if it.to_string().contains("live/rec") && it.to_string().contains("not in the recording"))
@@ -185,7 +184,7 @@ mod needs_system {
 
     #[test]
     fn a_waiting_page_plays_converted_audio_and_goes_on_with_the_next_encoder() {
-        let site = Cluster::plan(1, 1).with(&with_ffmpeg()).start();
+        let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());
         let (edge, srt) = (site.public(0), site.srt(0));
         let script = format!(
             r#"const pages = [await browser.newPage(), await browser.newPage()];
@@ -217,9 +216,7 @@ mod needs_system {
         );
         until_said(&mut browser, "converted");
         first.terminate();
-        site.edges[0]
-            .api()
-            .until("/overview", |it| it["streams"] == 1);
+        site.api(0).until("/overview", |it| it["streams"] == 1);
         let _second = encode("live/0", 128, "aac");
         browser.wait(PLAYER).well("the pages");
         site.until_job("browsers.aac", |it| {

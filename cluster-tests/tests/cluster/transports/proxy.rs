@@ -120,10 +120,10 @@ mod needs_system {
 
     #[test]
     fn haproxy_passes_the_clients_address_in_both_versions_and_before_tls() {
-        let mut cluster = cluster(CONFIG);
+        let cluster = cluster(CONFIG);
         let folder = tempfile::tempdir().unwrap();
         let rtmp = cluster.edges[0].addr;
-        let rtmps = cluster.edges[0].process.listening("edge-0", "rtmps");
+        let rtmps = cluster.edges[0].listener("rtmps");
         let (mut haproxy, ports) = haproxy(folder.path(), rtmp, rtmps);
         for (version, port) in ports[..2].iter().enumerate() {
             let mut raw = until_some("HAProxy lets a client in", SOON, || {

@@ -74,9 +74,8 @@ mod needs_system {
 
     #[test]
     fn rtmpdump_records_over_rtmpt_and_tls() {
-        let mut cluster =
-            Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
-        let rtmps = cluster.edges[1].process.listening("edge-1", "rtmps");
+        let cluster = Cluster::start_with(1, 2, &["--rtmps", &ports::any(), "--tls-self-signed"]);
+        let rtmps = cluster.edges[1].listener("rtmps");
         let [near, far] = [0, 1].map(|edge: usize| cluster.edges[edge].addr);
         let _publisher = publish_fast(Fixture::H264, &format!("rtmpt://{near}/live/a"));
         let folder = tempfile::tempdir().unwrap();

@@ -20,9 +20,7 @@ fn site_with_channel() -> (Cluster, String) {
         "description": "Classes 3 & 4 sing.\nDoors open at six.",
         "off_air_text": "We go live on <b>Friday</b>.",
     });
-    let created = site.edges[0]
-        .api()
-        .must(&format!("POST /channels {settings}"));
+    let created = site.api(0).must(&format!("POST /channels {settings}"));
     let file = site.folder.path().join("poster.png");
     let draw = format!(
         "-f lavfi -i smptebars=s=320x180 -frames:v 1 {}",
@@ -31,7 +29,7 @@ fn site_with_channel() -> (Cluster, String) {
     encoder(Ffmpeg::Legacy, &draw).wait(PLAYER).well("ffmpeg");
     let upload =
         Request::new("PUT", "/api/v1/channels/rec/poster").body(&std::fs::read(file).unwrap());
-    assert_eq!(site.edges[0].api().send(upload).status, 200);
+    assert_eq!(site.api(0).send(upload).status, 200);
     (site, created["key"].as_str().unwrap().to_owned())
 }
 
@@ -69,10 +67,8 @@ fn only_a_public_channel_has_a_link_preview() {
     let image = get(image.split('"').next().unwrap(), "*/*");
     assert_eq!(image.header("content-type"), Some("image/png"));
 
-    site.edges[0]
-        .api()
-        .must(r#"POST /channels/rec {"private": true}"#);
-    let link = site.edges[0].api().must("POST /channels/rec/links {}");
+    site.api(0).must(r#"POST /channels/rec {"private": true}"#);
+    let link = site.api(0).must("POST /channels/rec/links {}");
     for path in ["/live/rec", link["page"].as_str().unwrap()] {
         let page = get(path, "text/html").text();
         assert!(page.contains("<video"), "{page}");
@@ -186,7 +182,7 @@ mod needs_system {
     #[test]
     fn parents_wait_watch_rewind_and_lose_a_revoked_link() {
         let (site, key) = site_with_channel();
-        let (api, url) = (&site.edges[0].api(), site.url(0, "live", &key));
+        let (api, url) = (&site.api(0), site.url(0, "live", &key));
         publish_once_fast(Fixture::H264, &url)
             .wait(PLAYER)
             .well("ffmpeg");

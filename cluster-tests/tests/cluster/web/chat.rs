@@ -2,7 +2,7 @@
 
 use selvage_cluster_tests::lab::browser::{browse, until_said};
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, Settings, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, until};
 
 /// `say` is not idempotent, so a repetition by the client library would show. Only `sayAgain` looks for an earlier attempt.
 const SCRIPT: &str = "
@@ -127,12 +127,8 @@ mod needs_system {
         let folder = tempfile::tempdir().unwrap();
         std::fs::create_dir(folder.path().join("chat")).unwrap();
         std::fs::write(folder.path().join("chat/main.asc"), SCRIPT).unwrap();
-        let apps = Settings::new(&format!(
-            "[apps]\nevent_time = '60s'\nfolder = {:?}",
-            folder.path()
-        ));
-        let pages = Settings::new("http.pages = ['*']");
-        let mut cluster = Cluster::start_configured(3, &apps.args(), 2, &pages.args());
+        let apps = format!("[apps]\nevent_time = '60s'\nfolder = {:?}", folder.path());
+        let mut cluster = Cluster::with_config(3, &apps, 2, "http.pages = ['*']");
         let origins: Vec<_> = cluster.origins.iter().map(|origin| origin.addr).collect();
         let strict = Node::edge(2, &origins, &[]);
         let [one, other] = [0, 1].map(|edge| cluster.edges[edge].addr.to_string());

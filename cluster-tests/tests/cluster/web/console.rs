@@ -83,12 +83,10 @@ mod needs_system {
 
     #[test]
     fn visitors_see_the_streams_of_all_edges_that_they_may_play() {
-        let file = tempfile::Builder::new().suffix(".toml").tempfile().unwrap();
         let config = r#"
             http = { console = true }
             access = { open = true, allow = [{ may = ["play"], on = "live" }, { may = ["play"], key = "k" }] }"#;
-        std::fs::write(&file, config).unwrap();
-        let mut cluster = Cluster::start_with(3, 2, &["--config", file.path().to_str().unwrap()]);
+        let mut cluster = Cluster::with_config(3, "", 2, config);
         let name = "<script>alert(1)<%2Fscript>\u{202e}'\"x";
         let _publishers = [
             (0, "live", "a".to_owned()),

@@ -7,7 +7,7 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::release::Release;
-use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Settings, ports, until};
+use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, ports, until};
 use selvage_cluster_tests::target::target_dir;
 
 const LIBRARY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../client/web/src/index.js");
@@ -64,8 +64,7 @@ fn a_client_that_the_script_disconnects_stays_away() {
     std::fs::create_dir(folder.path().join("single")).unwrap();
     std::fs::write(folder.path().join("single/main.asc"), SINGLE).unwrap();
     let apps = format!("[apps]\nevent_time = '60s'\nfolder = {:?}", folder.path());
-    let settings = Settings::new(&apps);
-    let mut cluster = Cluster::start_configured(1, &settings.args(), 2, &[]);
+    let mut cluster = Cluster::with_config(1, &apps, 2, "");
     run(LIBRARY, "dismissed", &mut cluster.edges);
 }
 
@@ -74,10 +73,8 @@ fn a_client_goes_on_with_a_fresh_token_and_has_its_subject_as_identity() {
     let secret = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&secret, SECRET).unwrap();
     let file = secret.path();
-    let settings = Settings::new(&format!(
-        "[access.tokens]\nabout = ['read', 'write']\nkey_file = {file:?}"
-    ));
-    let mut cluster = Cluster::start_with(1, 1, &settings.args());
+    let settings = format!("[access.tokens]\nabout = ['read', 'write']\nkey_file = {file:?}");
+    let mut cluster = Cluster::with_config(1, "", 1, &settings);
     run(LIBRARY, "tokens", &mut cluster.edges);
 }
 

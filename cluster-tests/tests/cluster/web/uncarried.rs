@@ -12,7 +12,7 @@ use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, Settings, http,
 use serde_json::{Value, json};
 
 fn status(node: &mut Node, flags: &[&str]) -> String {
-    let admin = node.process.listening(&node.id, "admin").to_string();
+    let admin = node.listener("admin").to_string();
     let args = [&["status", "--admin", &admin], flags].concat();
     let said = Process::selvage("status", args).wait(SOON);
     said.well("selvage status").stdout

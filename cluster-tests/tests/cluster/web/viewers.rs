@@ -42,7 +42,7 @@ mod needs_system {
     #[test]
     fn the_page_follows_the_language_and_offers_qualities_without_the_libraries() {
         let rule = "[[renditions]]\nstreams = 'live/a'\nsuffixes = ['_low']\n";
-        let site = Cluster::plan(1, 1).with(rule).start();
+        let site = Cluster::plan(1, 1).start_with(rule);
         let words = site.folder.path().join("words.json");
         let own = r#"{"sv": {"waiting": "<b>\"Snart\" =\"/</b>"}, "de": {"startsByItself": "Bis gleich!"}}"#;
         std::fs::write(&words, own).unwrap();

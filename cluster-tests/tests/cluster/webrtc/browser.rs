@@ -300,11 +300,9 @@ mod needs_system {
                 site.public(0)
             ));
             until_said(&mut script, "live");
-            site.edges[0]
-                .api()
+            site.api(0)
                 .until("/streams/live/camera", |it| it["video"].is_object());
-            site.edges[0]
-                .api()
+            site.api(0)
                 .until("/clients", |it| it["clients"][0]["protocol"] == protocol);
         }
     }

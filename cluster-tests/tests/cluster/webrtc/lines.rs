@@ -131,8 +131,7 @@ mod timed {
         let site = site(1, 1, "");
         let edge = site.public(0);
         let udp = if is_srt { site.srt(0) } else { udp_of(edge) };
-        let is_live =
-            |stream: &str| site.edges[0].api().ask(&format!("GET /streams/{stream}")).0 == 200;
+        let is_live = |stream: &str| site.api(0).ask(&format!("GET /streams/{stream}")).0 == 200;
         let own = published(
             &lines(udp),
             |line, stream| publish(line, stream, Server::Selvage(edge)),
@@ -195,9 +194,8 @@ mod timed {
         });
         let mut site = site(1, 1, "");
         let node = &mut site.edges[0];
-        let lines = lines(node.process.listening(&node.id, "rtmfp"));
-        let is_live =
-            |stream: &str| site.edges[0].api().ask(&format!("GET /streams/{stream}")).0 == 200;
+        let lines = lines(node.listener("rtmfp"));
+        let is_live = |stream: &str| site.api(0).ask(&format!("GET /streams/{stream}")).0 == 200;
         let publish = |line, stream: &str| {
             Process::selvage(
                 "publisher",
@@ -243,7 +241,7 @@ mod timed {
         let site = site(1, 1, "");
         let (edge, srt) = (site.public(0), site.srt(0));
         let own = watched(srt, edge, udp_of(edge), || {
-            site.edges[0].api().ask("GET /streams/live/a").1["video"].is_object()
+            site.api(0).ask("GET /streams/live/a").1["video"].is_object()
         });
         let peer = MediaMtx::start();
         let other = watched(peer.srt, peer.webrtc, peer.ice, || {

@@ -47,13 +47,10 @@ fn viewers_at_two_edges_share_one_conversion_of_each_track_and_count_once() {
     }
     let kept = viewers.map(super::caller::Caller::keep);
     assert_eq!(site.children().len(), 2, "{:#?}", site.children());
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/streams/live/a", |it| it["viewers"] == 2);
-    site.edges[0]
-        .api()
-        .until("/streams", |it| len(&it["streams"]) == 1);
-    site.edges[0].api().until("/clients?stream=live/a", |it| {
+    site.api(0).until("/streams", |it| len(&it["streams"]) == 1);
+    site.api(0).until("/clients?stream=live/a", |it| {
         let clients = it["clients"].as_array().unwrap();
         clients
             .iter()
@@ -77,8 +74,7 @@ fn offer_packets_and_delete_may_reach_three_edges() {
         match path.ends_with("whep") {
             true => client.until_more(25, 50),
             false => drop(
-                site.edges[2]
-                    .api()
+                site.api(2)
                     .until("/streams/live/b", |it| it["edge"] == "edge-1"),
             ),
         }
@@ -165,8 +161,7 @@ fn a_webhook_is_asked_once_and_told_once_about_a_session_that_moves() {
         own.map(|it| it.contains("call=publish_done"))
             .collect::<Vec<_>>()
     };
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/streams/live/a", |it| it["edge"] == "edge-1");
     assert_eq!(calls(), [false]);
     drop(publisher);
@@ -187,8 +182,7 @@ fn opus_with_six_channels_is_converted_and_a_killed_conversion_leaves_no_problem
     rustix::process::kill_process(Pid::from_raw(pid).unwrap(), Signal::KILL).unwrap();
     viewer.until_more(0, 250);
     let _viewer = viewer.keep();
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/problems", |it| !it.to_string().contains("webrtc.opus"));
 }
 
@@ -252,7 +246,7 @@ fn a_viewer_is_sent_away_when_its_video_can_no_longer_be_converted() {
     first.kill();
     let _second = publish_by_rtmp(&with_b_frames, site.public(0), "a");
     viewer.until("the session ends", |it| it.is_closed);
-    site.edges[0].api().until("/problems", |it| {
+    site.api(0).until("/problems", |it| {
         ["bframes=0", "to Opus"]
             .iter()
             .all(|cause| it.to_string().contains(cause))

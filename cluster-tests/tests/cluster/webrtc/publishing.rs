@@ -130,8 +130,8 @@ fn publisher_and_viewer_keep_their_sessions_while_each_origin_is_killed() {
 #[test]
 fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_backup_takes_over() {
     let site = site(1, 2, "");
-    let channel = site.edges[0]
-        .api()
+    let channel = site
+        .api(0)
         .must(r#"POST /channels {"name":"a","record":true}"#);
     let key = channel["key"].as_str().unwrap();
     let publish = |edge: usize, query: &str| {
@@ -156,8 +156,7 @@ fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_back
     viewer.until_more(100, 100);
     main.kill();
     let viewer = viewer.keep();
-    site.edges[0]
-        .api()
+    site.api(0)
         .until("/streams/live/a", |it| it["source"] == "backup");
     until_ok(PLAYER, || {
         let (_, list) = http::get(site.public(0), "/recordings/live/a/index.m3u8").unwrap();
@@ -172,9 +171,7 @@ fn the_key_of_a_channel_as_the_bearer_token_publishes_and_is_recorded_and_a_back
 #[test]
 fn a_publisher_is_told_the_name_that_its_key_gives_and_a_track_that_it_only_offers_is_a_problem() {
     let site = site(1, 1, "[problems]\nstall = '2s'\n");
-    let channel = site.edges[0]
-        .api()
-        .must(r#"POST /channels {"name":"main"}"#);
+    let channel = site.api(0).must(r#"POST /channels {"name":"main"}"#);
     let path = format!("/live/other/whip?key={}", channel["key"].as_str().unwrap());
     let answered = until_answered(site.public(0), &path);
     assert_eq!(
@@ -185,7 +182,7 @@ fn a_publisher_is_told_the_name_that_its_key_gives_and_a_track_that_it_only_offe
     until("the missing video is a problem", PLAYER, || {
         publisher.step();
         publisher.send_audio(began.elapsed());
-        let problems = site.edges[0].api().must("GET /problems").to_string();
+        let problems = site.api(0).must("GET /problems").to_string();
         problems.contains("has announced video, but sends none")
     });
 }

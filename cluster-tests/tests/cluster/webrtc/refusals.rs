@@ -76,9 +76,7 @@ fn a_refusal_has_its_status_and_names_its_cause() {
 
 #[test]
 fn without_ffmpeg_a_viewer_is_told_the_setting_of_the_encoder() {
-    let site = Cluster::plan(1, 1)
-        .with("[jobs]\nffmpeg = '/absent'\n")
-        .start();
+    let site = Cluster::plan(1, 1).start_with("[jobs]\nffmpeg = '/absent'\n");
     let _encoder = peer::publish(Fixture::H264, &site.url(0, "live", "a"));
     until_ok(PLAYER, || {
         let refused = post(site.public(0), "/live/a/whep", &[]).err();
@@ -113,7 +111,7 @@ fn an_encoder_that_gives_up_at_once_reveals_a_wrong_address_and_is_not_lost() {
         .location();
     assert!(location.starts_with("/tv/"), "{location}");
     assert_eq!(super::playing::delete(site.public(0), &location), 200);
-    let found = site.edges[0].api().until("/problems", |it| {
+    let found = site.api(0).until("/problems", |it| {
         it.to_string().contains("webrtc_unreachable")
     });
     assert!(!found.to_string().contains("publisher_lost"), "{found}");

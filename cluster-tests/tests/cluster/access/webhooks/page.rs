@@ -10,7 +10,7 @@ const ALLOW: Response = Response::Now("200 OK", "", r#"{"allow": true}"#);
 fn site_asking(back_end: &BackEnd, tables: &str) -> Cluster {
     let url = format!("http://{}/ask", back_end.addr);
     let ask = format!("{tables}\n[access.ask]\nurl = '{url}'\nabout = ['play']\ntimeout = '60s'\n");
-    Cluster::plan(1, 1).with(&ask).start()
+    Cluster::plan(1, 1).start_with(&ask)
 }
 
 #[test]

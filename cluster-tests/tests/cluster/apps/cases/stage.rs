@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 
 use selvage_cluster_tests::lab::caller::Caller;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::{Cluster, Process, SOON, Settings, until};
+use selvage_cluster_tests::lab::{Cluster, Process, SOON, until};
 
 use crate::apps::APPS;
 
@@ -70,8 +70,8 @@ pub(super) fn run(cases: &[Case]) {
     for ((case, more, _), name) in cases.iter().zip(&names) {
         install(case, more, &folder.path().join(name));
     }
-    let settings = Settings::new(&format!("{APPS}folder = {:?}", folder.path()));
-    let mut cluster = Cluster::start_configured(3, &settings.args(), 2, &[]);
+    let settings = format!("{APPS}folder = {:?}", folder.path());
+    let mut cluster = Cluster::with_config(3, &settings, 2, "");
     let edges = [0, 1].map(|edge| cluster.edges[edge].addr);
     std::thread::scope(|scope| {
         let (ready, all_ready) = mpsc::channel();

@@ -58,8 +58,8 @@ fn an_operator_bans_one_member_at_all_edges() {
     std::fs::write(&secret, SIGNING_SECRET).unwrap();
     let path = secret.path().display();
     let rules = format!("[access.tokens]\nabout = ['write']\nkey_file = '{path}'\n");
-    let site = Cluster::plan(1, 2).with(&rules).start();
-    let (api, addr) = (&site.edges[0].api(), site.public(1));
+    let site = Cluster::plan(1, 2).start_with(&rules);
+    let (api, addr) = (&site.api(0), site.public(1));
     let join = |name: &str| member(addr, &format!(r#"{{"on": "show", "sub": "{name}"}}"#));
     let (mut amy, mut bob) = (join("club/amy"), join("bob"));
     assert_eq!(amy.increment("n", 1), Ok(number(1)));

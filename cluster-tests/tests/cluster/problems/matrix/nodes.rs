@@ -25,7 +25,7 @@ pub(super) fn origins(timeouts: Timeouts) {
     scene.site.origins[leader].start_again();
     scene.all_end();
 
-    scene.api = scene.site.origins[second].api();
+    scene.api = scene.site.origin_api(second);
     scene.fail();
     scene.site.origins[first].process.freeze();
     scene.begins(
@@ -43,7 +43,7 @@ pub(super) fn origins(timeouts: Timeouts) {
     scene.site.origins[first].start_again();
     scene.all_end();
 
-    scene.api = scene.site.edges[0].api();
+    scene.api = scene.site.api(0);
     scene.fail();
     for origin in [first, second] {
         scene.site.origins[origin].process.kill();

@@ -27,12 +27,14 @@ pub(super) fn clients(timeouts: Timeouts) {
 
     // The name is refused for as long as the first encoder sends.
     first.terminate();
-    scene.site.edges[0]
-        .api()
+    scene
+        .site
+        .api(0)
         .until("/overview", |it| it["streams"] == 0);
     let _second = encode("libopus");
-    scene.site.edges[0]
-        .api()
+    scene
+        .site
+        .api(0)
         .until("/overview", |it| it["streams"] == 1);
     until_answered(edge, "/live/a/whep")
         .connect()

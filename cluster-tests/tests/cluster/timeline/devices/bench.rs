@@ -139,7 +139,7 @@ impl Bench {
             )
             .unwrap();
         }
-        let site = Cluster::plan(1, 1).with(&tables).start();
+        let site = Cluster::plan(1, 1).start_with(&tables);
         let srt = site.srt(0);
         Self {
             site,
@@ -199,7 +199,7 @@ impl Bench {
     }
 
     fn has_pushed(&self, name: &str) -> bool {
-        let (_, jobs) = self.site.edges[0].api().ask("GET /jobs");
+        let (_, jobs) = self.site.api(0).ask("GET /jobs");
         let rules = jobs["rules"].as_array().into_iter().flatten();
         let mut own = rules.filter(|it| it["name"] == name);
         own.any(|it| it["jobs"][0]["state"] == "running")
