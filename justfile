@@ -14,7 +14,7 @@ check:
     cargo clippy --workspace --all-targets -- -D warnings
     tools/lint/run
 
-# The tests that need no root; `just test --tier all` runs every test.
+# The quick tier; `just test --tier all` runs every test.
 test *args:
     cluster-tests/run {{args}}
 

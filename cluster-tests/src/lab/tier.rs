@@ -2,7 +2,8 @@
 //!
 //! | module | tier | may |
 //! |---|---|---|
-//! | any other | `portable` | use the programs in `target/peers` |
+//! | any other, outside the program `cluster` | `quick` | use the programs of `cluster-tests/peers/install --quick` |
+//! | any other in that program; `long` | `portable` | use all programs in `target/peers`, and compute for long |
 //! | `needs_system` | `system` | also use root and system packages |
 //! | `timed` | `timed` | also bound wall time; such tests do not run beside those of other tiers |
 //!
@@ -32,7 +33,7 @@ pub fn needs_core(program: &str) {
     let group = std::env::var("NEXTEST_TEST_GROUP").unwrap_or_default();
     assert!(
         group == "graphical" || is_in(&["timed"]),
-        "this test starts {program}: add it to the group `graphical` in .config/nextest.toml"
+        "this test starts {program}: give it the attribute #[weight(graphical)]"
     );
 }
 

@@ -154,6 +154,7 @@ fn failures(row: &Row) -> Vec<String> {
 mod needs_system {
     use super::*;
 
+    #[weight(heavy)]
     #[test]
     fn the_guarantees_hold_under_faults() {
         let rows = run_all(&selected());

@@ -6,6 +6,9 @@
     reason = "tests fail by panicking, in their helpers too"
 )]
 
+#[macro_use]
+extern crate weight;
+
 mod access;
 mod air;
 mod apps;

@@ -49,6 +49,7 @@ mod needs_system {
 
     use super::*;
 
+    #[weight(heavy)]
     #[test]
     fn no_route_lets_one_address_disturb_the_others() {
         let (began, mut site) = (std::time::Instant::now(), CappedServer::start());
@@ -90,6 +91,7 @@ mod needs_system {
         assert!(log < minutes << 20, "the log has {log} bytes");
     }
 
+    #[weight(heavy)]
     #[test]
     fn an_address_with_its_share_is_told_to_retry_and_loses_what_it_does_not_read() {
         let mut site = CappedServer::start();
@@ -137,6 +139,7 @@ mod needs_system {
             .expect("a viewer at that address who reads goes on");
     }
 
+    #[weight(heavy)]
     #[test]
     fn invented_rooms_of_a_large_script_do_not_exhaust_the_server() {
         let mut site = CappedServer::start();
@@ -174,6 +177,7 @@ mod needs_system {
         (head[0].clone(), body)
     }
 
+    #[weight(heavy)]
     #[test]
     fn two_thousand_hls_viewers_at_one_address_all_play() {
         let mut site = CappedServer::start();

@@ -83,6 +83,7 @@ fn a_publisher_that_sends_more_than_it_may_is_closed_with_the_reason() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_client_that_does_not_answer_gives_up_its_place_within_seconds() {
         let rules = "[[access.allow]]\nmay = ['play']\nkey = 's3cret-club'\nat_once = 1\n";

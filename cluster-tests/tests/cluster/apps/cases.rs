@@ -522,6 +522,7 @@ mod timed {
         };
         Client.prototype.state = function () { return codes.slice(-2).join(); };";
 
+    #[weight(light)]
     #[test]
     fn clients_keep_their_order_and_a_recording_is_a_file_as_soon_as_it_ends() {
         let order = |app: &App| {

@@ -84,12 +84,14 @@ fn wrong_logins_from_one_address_do_not_keep_another_out() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn wrong_logins_from_one_address_do_not_delay_another() {
         let waited = log_in_beside_wrong_logins();
         tier::within("a login", Duration::from_secs(1), waited);
     }
 
+    #[weight(light)]
     #[test]
     fn silent_and_half_sent_connections_are_closed() {
         let (_cluster, port, _files) = start();

@@ -308,6 +308,7 @@ fn a_script_asks_a_web_server_and_another_application() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn another_origin_continues_an_application_within_seconds() {
         let mut cluster = start(3, 1, &[("chat", CHAT)]);

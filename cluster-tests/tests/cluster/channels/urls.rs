@@ -85,6 +85,7 @@ mod needs_system {
 
     use super::{add_named_edge, tell, unnamed_site};
 
+    #[weight(graphical)]
     #[test]
     fn the_console_shows_the_urls_for_encoders_or_says_what_to_set() {
         let site = unnamed_site();

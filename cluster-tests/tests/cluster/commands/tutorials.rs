@@ -60,6 +60,7 @@ mod needs_system {
         ))
     }
 
+    #[weight(graphical)]
     #[test]
     fn one_command_leads_to_a_public_site_and_two_more_to_a_service() {
         let mut reader = Reader::of("docs/first-broadcast.md");
@@ -128,6 +129,7 @@ mod needs_system {
         assert!(service.stderr().contains("Selvage is ready.") && pebble.issued() == 1);
     }
 
+    #[weight(graphical)]
     #[test]
     fn one_server_without_a_domain_streams_to_another_machine_and_takes_a_certificate_file() {
         let server = Reader::of("docs/first-broadcast.md");
@@ -176,6 +178,7 @@ mod needs_system {
         ));
     }
 
+    #[weight(graphical)]
     #[test]
     fn only_users_of_the_back_office_watch() {
         let reader = Reader::of("docs/members-site.md");
@@ -226,6 +229,7 @@ mod needs_system {
         browser.wait(PLAYER).well("the browser");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_cluster_on_three_machines_survives_the_loss_of_an_origin() {
         let first = Reader::of("docs/first-cluster.md");
@@ -291,6 +295,7 @@ mod needs_system {
         assert!(encoder.ended().is_none() && player.ended().is_none());
     }
 
+    #[weight(graphical)]
     #[test]
     fn two_windows_chat_and_react_beside_a_webcast() {
         let reader = Reader::of("docs/shared-objects.md");
@@ -335,6 +340,7 @@ mod needs_system {
         browser.wait(PLAYER * 2).well("the browser");
     }
 
+    #[weight(graphical)]
     #[test]
     fn two_windows_count_every_click() {
         let reader = Reader::of("docs/shared-objects.md");

@@ -20,6 +20,7 @@ mod needs_system {
             return !paused && played.length && played.end(played.length - 1) > played.start(0) + 0.5;
         }, null, { polling: 100 });"##;
 
+    #[weight(graphical)]
     #[test]
     fn hls_js_plays_and_rewinds_a_private_channel_with_a_pass() {
         let webcast = Webcast::start(Libraries::Installed, "", "--private --allow-cdn", true);
@@ -58,6 +59,7 @@ mod needs_system {
         );
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_lost_viewer_finds_the_public_channels_and_a_second_device_waits_for_the_first() {
         let rule = "[[access.allow]]\nmay = ['play']\non = 'live/cho*'\n\
@@ -88,6 +90,7 @@ mod needs_system {
         browse(&script).wait(3 * PLAYER).well("the pages");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_page_that_has_lost_its_server_expects_the_encoder_to_return() {
         let site = Cluster::plan(1, 1).start();
@@ -134,6 +137,7 @@ mod needs_system {
         page.wait(PLAYER).well("the page");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_starts_hls_js_again_when_it_stands_still_while_the_playlist_grows() {
         let site = Cluster::plan(1, 1).start();
@@ -157,6 +161,7 @@ mod needs_system {
         browse(&script).wait(3 * PLAYER).well("the page");
     }
 
+    #[weight(graphical)]
     #[test]
     fn no_page_says_that_the_broadcast_has_ended_when_its_edge_drains() {
         let site = Cluster::plan(1, 1).start();

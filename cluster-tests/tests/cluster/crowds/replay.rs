@@ -89,11 +89,13 @@ mod needs_system {
         );
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_of_a_public_channel_sends_the_replayed_requests() {
         compare("");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_of_a_private_channel_sends_the_replayed_requests() {
         compare("--private --allow-cdn");

@@ -145,6 +145,7 @@ impl Audience {
 mod needs_system {
     use super::*;
 
+    #[weight(heavy)]
     #[test]
     fn players_do_not_notice_that_edges_come_and_go() {
         let folder = tempfile::tempdir().unwrap();

@@ -81,6 +81,7 @@ fn a_viewer_who_waits_gets_all_of_a_publish_that_is_sent_at_once() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn a_browser_plays_a_stream_with_mpegts_js_over_http_and_a_web_socket() {
         let cluster = Cluster::start(1, 1);
@@ -118,6 +119,7 @@ mod needs_system {
         }
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_of_an_edge_plays_the_stream_in_its_address() {
         let cluster = Cluster::start(1, 1);

@@ -314,6 +314,7 @@ fn players_are_told_why_there_is_no_playlist() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn a_browser_plays_low_latency_hls_while_an_origin_is_lost() {
         let mut cluster = Cluster::start(3, 1);
@@ -332,6 +333,7 @@ mod needs_system {
         }
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_browser_plays_on_when_the_publisher_returns() {
         let cluster = Cluster::start(1, 2);

@@ -367,6 +367,7 @@ fn lose_three_workers() -> [Duration; 3] {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn another_worker_pushes_within_8_s_after_a_kill_a_freeze_and_a_drain() {
         let [kill, freeze, drain] = lose_three_workers();

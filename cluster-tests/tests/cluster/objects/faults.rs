@@ -374,6 +374,7 @@ async fn an_edge_that_never_reached_an_origin_refuses_a_use_in_time() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn writes_are_answered_within_the_write_wait_during_an_election_and_without_a_majority() {
         let (mut cluster, _file) = cluster(2);

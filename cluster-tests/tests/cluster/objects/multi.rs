@@ -300,6 +300,7 @@ async fn the_setup_fails_after_three_seconds_when_a_server_does_not_answer() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_drain_delays_no_write_for_long() {
         let longest = write_during_a_drain(Duration::from_secs(8)).await;

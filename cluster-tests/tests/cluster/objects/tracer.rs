@@ -270,6 +270,7 @@ fn four_tracers_at_two_edges_of_a_development_cluster_print_one_history() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn tracers_and_pages_continue_when_any_origin_or_one_edge_is_killed() {
         // A page of one edge also connects to the other.

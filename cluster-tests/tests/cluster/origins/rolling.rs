@@ -81,6 +81,7 @@ impl Workload {
     }
 }
 
+#[weight(heavy)]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_process_restarts_under_200_viewers_and_5_publishers() {
     roll(Order::EdgesFirst, 3, 200).await;
@@ -95,6 +96,7 @@ async fn an_update_that_begins_with_the_origins_loses_nothing() {
 mod timed {
     use super::{Order, STREAMS, roll};
 
+    #[weight(light)]
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_push_loses_no_frame_in_an_update_except_when_it_moves() {
         let edges = 2;

@@ -70,6 +70,7 @@ mod timed {
         until_ok(SOON, || node.readiness());
     }
 
+    #[weight(light)]
     #[test]
     fn slides_radio_an_encoder_that_reconnects_and_a_rolling_update_are_no_problem() {
         let minutes: u64 =

@@ -212,6 +212,7 @@ fn events_tell_of_publishes_and_a_reader_changes_nothing() {
     assert_eq!(len(&site.api(0).must("GET /keys")["keys"]), 0);
 }
 
+#[weight(heavy)]
 #[test]
 fn schemathesis_finds_no_response_that_contradicts_the_document() {
     let site = Cluster::plan(1, 1).start();

@@ -22,6 +22,7 @@ mod needs_system {
         ))
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_private_broadcast_at_a_domain_needs_only_the_console_and_survives_a_crash() {
         let (pebble, folder) = (Pebble::start(86_400), tempfile::tempdir().unwrap());
@@ -42,6 +43,7 @@ mod needs_system {
         volunteer.wait(PLAYER * 2).well("the volunteer");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_volunteer_rehearses_goes_live_holds_a_poll_loses_the_encoder_and_trims_the_broadcast() {
         let destination = ports::free(1)[0];
@@ -59,6 +61,7 @@ mod needs_system {
             .well("the volunteer");
     }
 
+    #[weight(graphical)]
     #[test]
     fn every_part_of_a_channel_works_through_a_forwarded_admin_port() {
         let folder = tempfile::tempdir().unwrap();

@@ -30,6 +30,7 @@ mod needs_system {
         "/tests/cluster/product/browser/tools.js`);"
     );
 
+    #[weight(graphical)]
     #[test]
     fn an_operator_issues_a_key_kicks_a_viewer_and_deletes_a_recording() {
         let site = Cluster::plan(3, 2).start();
@@ -140,6 +141,7 @@ mod needs_system {
         assert!(len(keys) == 1 && keys[0]["name"] == "amy", "{keys}");
     }
 
+    #[weight(graphical)]
     #[test]
     fn each_view_links_to_its_page_of_the_manual_and_all_links_there_work() {
         let site = Cluster::plan(1, 1).start();
@@ -184,6 +186,7 @@ mod needs_system {
         browse(&script).wait(PLAYER).well("the operator");
     }
 
+    #[weight(graphical)]
     #[test]
     fn an_operator_stops_names_hides_plays_and_deletes_a_protected_session() {
         let rule = "[[access.allow]]\nmay = ['play']\nkey = 'k-watch'\n";
@@ -253,6 +256,7 @@ mod needs_system {
         operator.wait(PLAYER * 2).well("the operator");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_header_and_the_page_of_a_stream_show_its_problems_until_they_end() {
         let down = ports::free(1)[0];
@@ -300,6 +304,7 @@ mod needs_system {
         operator.wait(PLAYER).well("the operator");
     }
 
+    #[weight(graphical)]
     #[test]
     fn pages_work_below_the_path_of_a_proxy_and_show_a_poster_off_air() {
         let site = Cluster::plan(1, 1).start();

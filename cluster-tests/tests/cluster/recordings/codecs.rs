@@ -490,6 +490,7 @@ mod needs_system {
 
     const PLAYED: &str = "160x120+audio";
 
+    #[weight(graphical)]
     #[test]
     fn the_table_of_the_manual_is_true_for_chromium() {
         let served = Served::start();
@@ -507,6 +508,7 @@ mod needs_system {
         }
     }
 
+    #[weight(graphical)]
     #[test]
     fn chromium_plays_unusual_framing_and_missing_configurations() {
         let served = Served::start();

@@ -436,6 +436,7 @@ mod needs_system {
         await plays(4000, 4100);
     "##;
 
+    #[weight(graphical)]
     #[test]
     fn the_page_plays_a_long_session_in_parts() {
         let folder = tempfile::tempdir().unwrap();

@@ -337,6 +337,7 @@ const PAGE: &str = r"<body><script>
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn chromium_plays_changes_and_gaps_to_the_end_with_audio_in_time() {
         let (mut files, mut expected) = (String::new(), Vec::new());

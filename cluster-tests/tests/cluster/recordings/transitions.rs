@@ -192,6 +192,7 @@ fn play2_goes_on_with_another_rendition_at_its_key_frame() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_file_lacks_only_the_newest_seconds_and_a_seek_is_prompt() {
         let cluster = start();

@@ -438,6 +438,7 @@ pub(super) fn in_chromium(urls: &[String]) -> Vec<String> {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn chromium_turns_and_stretches_video_and_plays_a_trimmed_file() {
         let served = Served::with_plain_file();

@@ -77,6 +77,7 @@ mod needs_system {
         code
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_javascript_examples_of_the_previous_release_do_their_job() {
         let cluster = Cluster::start(1, 2);

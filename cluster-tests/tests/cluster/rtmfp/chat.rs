@@ -325,6 +325,7 @@ fn lose_an_edge() -> (Duration, Duration) {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_peer_is_found_within_five_seconds_after_the_loss_of_its_edge() {
         let (longest, found) = lose_an_edge();

@@ -513,6 +513,7 @@ fn an_attackers_address_does_not_take_over_a_session() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn media_resume_within_a_second_at_a_new_address() {
         tier::within("a pause of media", Duration::from_secs(1), rebind(2));
@@ -523,6 +524,7 @@ mod timed {
     const UNDER_WAY: Duration = Duration::from_millis(1500);
 
     /// A slow machine makes frames late on any path, and a longer `rtmfp.late_after` would not test their priority.
+    #[weight(light)]
     #[test]
     fn audio_is_complete_and_so_is_video_on_a_clear_path() {
         play_on_bad_paths(LARGE, |name, sent, got| {
@@ -534,6 +536,7 @@ mod timed {
         });
     }
 
+    #[weight(light)]
     #[test]
     fn media_arrive_before_they_expire_or_not_at_all() {
         let stream = Stream {

@@ -179,6 +179,7 @@ fn the_edge_of_a_peer_decides_about_introductions_and_a_key_about_connections() 
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_peer_is_found_soon_at_its_new_edge() {
         tier::within(

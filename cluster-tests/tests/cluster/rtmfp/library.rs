@@ -261,6 +261,7 @@ async fn an_edge_learns_at_once_that_a_client_has_gone() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[tokio::test]
     async fn a_client_connects_soon_without_udp() {
         let (cluster, _file) = without_datagrams();
@@ -285,6 +286,7 @@ mod timed {
         );
     }
 
+    #[weight(light)]
     #[tokio::test]
     async fn a_publisher_closes_promptly() {
         let mut dev = Dev::start(1, 1);

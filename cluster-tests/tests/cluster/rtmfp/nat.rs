@@ -237,6 +237,7 @@ mod needs_system {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn peers_behind_nats_connect_within_a_second() {
         let field = Field::start(1, 2, 14, false);

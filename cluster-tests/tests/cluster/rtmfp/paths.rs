@@ -306,6 +306,7 @@ mod needs_system {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn most_frames_are_decodable_on_long_paths() {
         // A loss during slow start costs up to three groups of frames. The shares apply to 20 s.

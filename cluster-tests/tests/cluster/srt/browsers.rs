@@ -8,6 +8,7 @@ mod needs_system {
 
     use crate::srt::{FFMPEG, url};
 
+    #[weight(graphical)]
     #[test]
     fn chromium_plays_the_aac_track_and_other_players_keep_the_ac_3_track() {
         let site = Cluster::plan(1, 1).start();

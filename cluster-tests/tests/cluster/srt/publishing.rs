@@ -209,6 +209,7 @@ mod needs_system {
         });
     }
 
+    #[weight(graphical)]
     #[test]
     fn obs_publishes_with_a_key_and_a_passphrase_and_learns_of_a_wrong_one() {
         let folder = tempfile::tempdir().unwrap();

@@ -225,6 +225,7 @@ impl Leave {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_name_is_free_within_a_second_after_its_holder_has_left() {
         tier::within("freeing a name", Duration::from_secs(1), hand_over(3));

@@ -468,6 +468,7 @@ mod needs_system {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_client_with_the_address_of_the_holder_is_answered_soon() {
         let cluster = Cluster::start(1, 1);

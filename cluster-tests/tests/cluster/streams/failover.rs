@@ -122,6 +122,7 @@ mod timed {
     /// The longest permitted pause of the video.
     const LONGEST_GAP: Duration = Duration::from_secs(8);
 
+    #[weight(light)]
     #[test]
     fn viewers_pause_only_briefly_when_the_owning_origin_is_killed_or_drains() {
         for signal in [Signal::KILL, Signal::TERM] {

@@ -28,6 +28,7 @@ fn says(obs: &Obs, text: &str) {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn obs_publishes_with_a_stream_key_or_a_password_until_that_is_revoked() {
         let folder = tempfile::tempdir().unwrap();

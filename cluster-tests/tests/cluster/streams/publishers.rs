@@ -137,6 +137,7 @@ fn field<'a>(line: &'a str, key: &str) -> Option<&'a str> {
         .map(|value| value.trim_matches('"'))
 }
 
+#[weight(heavy)]
 #[test]
 fn of_200_publishers_that_race_for_20_names_while_origins_die_none_shares_an_epoch() {
     let form = form();
@@ -543,6 +544,7 @@ fn a_frozen_publisher_loses_its_name_to_another_and_a_live_one_does_not() {
 mod timed {
     use super::*;
 
+    #[weight(light)]
     #[test]
     fn a_silent_publisher_loses_its_name_soon_after_the_timeout() {
         let cluster = Cluster::start(1, 2);

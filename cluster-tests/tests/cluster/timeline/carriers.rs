@@ -151,6 +151,7 @@ fn every_case_has_all_its_frames_at_their_times_over_srt() {
     judge(&setup, &cases);
 }
 
+#[weight(alone)]
 #[test]
 fn every_case_has_all_its_frames_at_their_times_over_rtsp() {
     let (mut cases, camera) = (cases_of(Rtsp), camera::start(cases_of(Rtsp)));
@@ -171,6 +172,7 @@ fn every_case_has_all_its_frames_at_their_times_over_hls() {
     judge(&pulling(&cases, &prefix, "/index.m3u8"), &cases);
 }
 
+#[weight(alone)]
 #[test]
 fn the_video_of_every_case_has_all_its_frames_at_their_times_over_whip() {
     // WHIP has RTP, as RTSP has.

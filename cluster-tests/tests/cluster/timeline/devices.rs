@@ -133,6 +133,7 @@ mod needs_system {
         browse(&script).wait(3 * PLAYER).well("the page");
     }
 
+    #[weight(graphical)]
     #[test]
     fn chromium_plays_the_recording_of_each_file_or_a_problem_names_the_setting() {
         let inputs = FILES.map(|(name, is_playable)| match is_playable {
@@ -147,6 +148,7 @@ mod needs_system {
         plays(&pages.collect::<Vec<_>>());
     }
 
+    #[weight(graphical)]
     #[test]
     fn audio_that_browsers_cannot_play_is_converted_without_a_rule() {
         let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());
@@ -182,6 +184,7 @@ mod needs_system {
         super::until("the conversions end", PLAYER, || site.children().is_empty());
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_waiting_page_plays_converted_audio_and_goes_on_with_the_next_encoder() {
         let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());

@@ -172,6 +172,7 @@ fn judge(
     Ok(())
 }
 
+#[weight(heavy)]
 #[test]
 fn every_case_has_its_segments_in_a_rendition_and_its_frames_in_a_push() {
     let (mut cases, destination) = (cases::all(), RecordingCluster::start(&[], ""));

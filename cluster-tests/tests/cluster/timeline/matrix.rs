@@ -252,6 +252,7 @@ pub(super) fn for_all(
     })
 }
 
+#[weight(heavy)]
 #[test]
 fn every_case_has_all_its_frames_at_their_times_in_every_output() {
     let mut cases = cases::of_sources();

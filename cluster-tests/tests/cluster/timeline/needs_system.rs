@@ -100,6 +100,7 @@ fn played<'a>(printed: &'a str, url: &str, case: &Case) -> Result<&'a str, Strin
         .ok_or(format!("{url}{line}"))
 }
 
+#[weight(graphical)]
 #[test]
 fn hls_js_plays_the_live_segments_the_recording_and_the_vod_file_of_the_cases() {
     let mut cases = cases::all();
@@ -177,6 +178,7 @@ fn with_cues(name: &'static str, mut encoder: super::encoder::Encoder) -> Case {
     Case { name, encoder }
 }
 
+#[weight(graphical)]
 #[test]
 fn hls_js_follows_parts_to_the_end_and_gets_cue_points_and_texts_at_their_times() {
     let cases = [

@@ -95,6 +95,7 @@ mod needs_system {
         assert!(metrics.contains("protocol=\"rtmpt\"} 2"), "{metrics}");
     }
 
+    #[weight(graphical)]
     #[test]
     fn pages_share_objects_with_each_other_and_with_other_clients() {
         let mut cluster = Cluster::start(3, 2);

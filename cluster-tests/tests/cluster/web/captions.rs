@@ -44,6 +44,7 @@ mod needs_system {
 
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn each_player_shows_the_captions_of_obs_also_in_a_rendition() {
         let ladder = "[[renditions]]\nname = 'ladder'\nstreams = 'live/ladder'\n\
@@ -81,6 +82,7 @@ mod needs_system {
         pages.wait(PLAYER * 3).well("the pages");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_parsers_of_captions_pass_their_tests() {
         let mut node = program("node", "nodejs");

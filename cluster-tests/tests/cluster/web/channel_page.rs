@@ -179,6 +179,7 @@ mod needs_system {
             await showsNothing(each);
         }"##;
 
+    #[weight(graphical)]
     #[test]
     fn parents_wait_watch_rewind_and_lose_a_revoked_link() {
         let (site, key) = site_with_channel();

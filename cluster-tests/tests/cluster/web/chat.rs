@@ -122,6 +122,7 @@ const PAGE: &str = r#"
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn a_page_is_one_user_and_loses_no_message_when_an_edge_and_an_origin_are_killed() {
         let folder = tempfile::tempdir().unwrap();

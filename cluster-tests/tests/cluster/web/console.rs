@@ -81,6 +81,7 @@ fn other_websites_cannot_kill_an_origin() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn visitors_see_the_streams_of_all_edges_that_they_may_play() {
         let config = r#"
@@ -137,6 +138,7 @@ mod needs_system {
         pages.wait(PAGES).well("the pages");
     }
 
+    #[weight(graphical)]
     #[test]
     fn tabs_of_two_edges_race_and_show_a_camera() {
         let (_dev, edges) = dev_at_localhost(Libraries::Absent);

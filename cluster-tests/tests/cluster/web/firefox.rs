@@ -54,6 +54,7 @@ mod needs_system {
             process.exit(0);
         };"##;
 
+    #[weight(graphical)]
     #[test]
     fn firefox_plays_and_rewinds_with_and_without_the_libraries() {
         let site = Cluster::plan(1, 1).start();

@@ -30,6 +30,7 @@ const PLAYS: &str = r#"
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn a_player_goes_on_in_each_protocol_when_a_visitor_kills_its_origin() {
         let (_dev, edges) = dev_at_localhost(Libraries::Installed);

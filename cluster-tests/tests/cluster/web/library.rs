@@ -118,6 +118,7 @@ fn run(command: &mut Command, folder: &Path) -> String {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn a_page_plays_through_the_loss_of_the_origin() {
         let mut cluster = Cluster::start(3, 2);
@@ -157,6 +158,7 @@ mod needs_system {
         assert!(number(&said, "sound") > 0.0, "{said}");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_page_plays_one_publisher_after_the_other() {
         let cluster = Cluster::start(1, 2);
@@ -198,6 +200,7 @@ mod needs_system {
         page.wait(PLAYER).well("the page");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_page_publishes_its_camera() {
         let cluster = Cluster::start(1, 2);
@@ -219,6 +222,7 @@ mod needs_system {
         assert!(!decoded.audio.is_empty(), "{decoded:?}");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_page_goes_on_at_another_edge() {
         let config = Libraries::Absent.config("http.pages = ['*']");
@@ -270,6 +274,7 @@ mod needs_system {
         assert!(said.contains(&format!("now ws://{next}/live")), "{said}");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_package_installs_from_a_file_and_from_a_repository() {
         let cluster = Cluster::start(1, 1);

@@ -7,6 +7,7 @@ use selvage_cluster_tests::lab::{Cluster, PLAYER};
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn visitors_of_two_edges_see_each_others_changes() {
         let cluster = Cluster::start(1, 2);
@@ -52,6 +53,7 @@ mod needs_system {
         assert_eq!(said.trim(), "done ?app=chat%2Froom1&object=users");
     }
 
+    #[weight(graphical)]
     #[test]
     fn a_page_goes_on_when_its_edge_has_restarted() {
         let origin = Node::origin(0);

@@ -56,11 +56,13 @@ fn an_edge_without_the_libraries_redirects_to_the_locked_versions() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn the_page_waits_plays_and_is_refused_with_the_libraries() {
         waits_plays_and_is_refused(Libraries::Installed);
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_waits_plays_and_is_refused_without_the_libraries() {
         waits_plays_and_is_refused(Libraries::Absent);

@@ -105,6 +105,7 @@ fn react_and_svelte_show_an_object() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn the_client_of_the_previous_release_works_beside_the_current_one() {
         let (release, folder) = (Release::previous(), tempfile::tempdir().unwrap());

@@ -7,6 +7,7 @@ use selvage_cluster_tests::lab::peer::program;
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn the_javascript_client_passes_its_tests() {
         let package = Path::new(env!("CARGO_MANIFEST_DIR")).join("../client/web");

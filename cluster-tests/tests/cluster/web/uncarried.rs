@@ -87,11 +87,13 @@ fn the_log_the_status_and_the_console_name_the_track() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn the_pages_name_the_track_and_play_the_other_with_the_libraries() {
         pages_name_the_track(Libraries::Installed);
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_pages_name_the_track_and_play_the_other_without_the_libraries() {
         pages_name_the_track(Libraries::Absent);

@@ -39,6 +39,7 @@ fn reserved_paths_and_paths_without_a_stream_show_no_player() {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[test]
     fn the_page_follows_the_language_and_offers_qualities_without_the_libraries() {
         let rule = "[[renditions]]\nstreams = 'live/a'\nsuffixes = ['_low']\n";

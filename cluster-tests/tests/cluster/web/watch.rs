@@ -21,6 +21,7 @@ pub(super) fn publish_large(url: &str) -> Process {
 mod needs_system {
     use super::*;
 
+    #[weight(graphical)]
     #[tokio::test(flavor = "multi_thread")]
     async fn players_show_the_next_publisher_in_another_size_and_find_another_edge() {
         let cluster = Cluster::start(1, 1);

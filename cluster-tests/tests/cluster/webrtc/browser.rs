@@ -83,6 +83,7 @@ mod needs_system {
         }
     }
 
+    #[weight(graphical)]
     #[test]
     fn chromium_plays_the_defaults_of_obs_with_loss_by_tcp_through_three_edges_and_while_origins_are_killed()
      {
@@ -121,6 +122,7 @@ mod needs_system {
         assert_eq!(delete(site.public(0), location.as_str().unwrap()), 200);
     }
 
+    #[weight(graphical)]
     #[test]
     fn chromium_plays_av1_and_vp9_without_a_conversion() {
         let site = site(1, 1, "[webrtc]\nconvert = 'none'\n");
@@ -141,6 +143,7 @@ mod needs_system {
         browse(&script).wait(3 * PLAYER).well("the pages");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_quality_follows_the_bandwidth() {
         let rule =
@@ -164,6 +167,7 @@ mod needs_system {
         page.sees(96);
     }
 
+    #[weight(graphical)]
     #[test]
     fn what_chromium_publishes_plays_by_hls_at_another_edge() {
         let site = site(1, 2, "");
@@ -188,11 +192,13 @@ mod needs_system {
         assert_eq!(said.trim(), protocol);
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_of_a_channel_with_low_latency_plays_by_webrtc() {
         channel_plays_by("webrtc", "");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_plays_a_stream_without_video_by_webrtc() {
         let site = site(1, 1, "");
@@ -208,6 +214,7 @@ mod needs_system {
         assert_eq!(said.trim(), "true");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_is_not_marked_as_live_while_the_encoder_stalls() {
         let site = site(1, 1, "");
@@ -237,6 +244,7 @@ mod needs_system {
         pages.wait(2 * PLAYER).well("the pages");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_falls_back_if_ice_or_the_codec_fails() {
         let closed = selvage_cluster_tests::lab::ports::free(1)[0];
@@ -244,6 +252,7 @@ mod needs_system {
         channel_plays_by("flv", "[webrtc]\nconvert = 'none'\n");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_leaves_webrtc_when_its_line_does_not_carry_the_stream() {
         let site = site(1, 1, "");
@@ -283,6 +292,7 @@ mod needs_system {
         page.wait(2 * PLAYER).well("the page");
     }
 
+    #[weight(graphical)]
     #[test]
     fn the_page_for_publishing_uses_whip_and_falls_back_to_a_websocket() {
         let closed = selvage_cluster_tests::lab::ports::free(1)[0];

@@ -151,6 +151,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     // Tests.
     ("netlab", &[]),
+    ("weight", &[]),
     ("sim", &[
         "access", "amf", "consensus", "flv", "hub", "jobs", "ledger", "media", "member", "messages", "model",
         "recording", "relay", "segment", "settings",

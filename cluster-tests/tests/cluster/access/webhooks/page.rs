@@ -94,6 +94,7 @@ mod needs_system {
         await pages[0].evaluate(() => document.querySelector("video").pause());
         await pages[0].locator("#live").waitFor({ state: "hidden" });"##;
 
+    #[weight(graphical)]
     #[test]
     fn only_a_playing_encoder_is_marked_as_live() {
         let back_end = BackEnd::start(|_| ALLOW);

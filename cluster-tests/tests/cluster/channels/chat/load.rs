@@ -100,11 +100,13 @@ fn flood() -> u32 {
     behind
 }
 
+#[weight(heavy)]
 #[test]
 fn of_5000_members_who_vote_twice_while_an_origin_is_killed_each_counts_once() {
     vote_twice_while_the_leader_is_killed();
 }
 
+#[weight(heavy)]
 #[test]
 fn a_flood_from_one_address_gets_two_lines_a_second_and_costs_no_frame() {
     flood();

@@ -1,5 +1,4 @@
-//! The short form of the simulation: 200 seeds with few faults. The long form is
-//! `cargo run --release -p selvage-sim -- --seeds 10000`.
+//! Enough seeds that every kind of event occurs. These tests compute for minutes, so the quick tier leaves them out.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -71,27 +70,6 @@ fn long_runs_from_a_given_seed_break_no_rule() {
     let first: u64 = std::env::var("SELVAGE_SIM_FROM").map_or(SEEDS, |it| it.parse().unwrap());
     for seed in first..first + 8 {
         run(Options::of(seed)).unwrap();
-    }
-}
-
-#[test]
-fn the_same_seed_is_the_same_run() {
-    for seed in [3, 5, 8] {
-        let first = run(Options::short(seed)).unwrap();
-        let second = run(Options::short(seed)).unwrap();
-        assert_eq!(first.fingerprint, second.fingerprint, "seed {seed}");
-        let other = run(Options::short(seed + 100)).unwrap();
-        assert_ne!(first.fingerprint, other.fingerprint, "seed {seed}");
-    }
-}
-
-#[test]
-fn seeds_that_have_found_faults_of_jobs_and_recordings_pass() {
-    // Two workers passed a job or an exchange between them for ever; a file was removed without proof.
-    for seed in [2812, 6177, 5872, 6211] {
-        let mut options = Options::of(seed);
-        options.worlds = "durable".parse().unwrap();
-        run(options).unwrap();
     }
 }
 
