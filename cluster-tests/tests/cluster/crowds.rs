@@ -2,4 +2,5 @@
 
 mod page;
 mod replay;
+mod standstill;
 mod status;

@@ -3,7 +3,7 @@
 import { cache, openViaCache } from "./cache.js";
 import { video } from "./dom.js";
 import { Margin } from "./margin.js";
-import { attach, loadHlsJs, play, qualityNames } from "./source.js";
+import { attach, loadHlsJs, play, qualityNames, segmentLoader } from "./source.js";
 import { languageName, word } from "./words.js";
 
 /** @typedef {import("./source.js").Attempt} Attempt */
@@ -76,6 +76,7 @@ function start(Hls, { signal, onEnded, onFailed, offer }, url) {
     // captions.js shows them.
     enableCEA708Captions: false,
     xhrSetup: openViaCache,
+    fLoader: segmentLoader(Hls),
   });
   /** The seconds behind the live edge that the playlist asks for. */
   let holdBack = 0;

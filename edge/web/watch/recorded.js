@@ -4,7 +4,7 @@ import { openViaCache } from "./cache.js";
 import { video } from "./dom.js";
 import { playSegments } from "./segments.js";
 import { hasHlsJs, hasNativeHls, urlOf } from "./site.js";
-import { attach, loadHlsJs, play } from "./source.js";
+import { attach, loadHlsJs, play, segmentLoader } from "./source.js";
 
 /**
  * @typedef {object} Replay
@@ -53,7 +53,15 @@ async function playHlsJs({ position, signal, onFailed }, url) {
   if (signal.aborted) {
     return;
   }
-  const hls = new Hls({ startPosition: position, lowLatencyMode: false, backBufferLength: 60, enableWorker: false, enableCEA708Captions: false, xhrSetup: openViaCache });
+  const hls = new Hls({
+    startPosition: position,
+    lowLatencyMode: false,
+    backBufferLength: 60,
+    enableWorker: false,
+    enableCEA708Captions: false,
+    xhrSetup: openViaCache,
+    fLoader: segmentLoader(Hls),
+  });
   hls.on(Hls.Events.ERROR, (/** @type {string} */ _, /** @type {{fatal: boolean, response?: {code: number}}} */ error) => {
     if (error.fatal) {
       onFailed(error.response?.code);

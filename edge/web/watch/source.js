@@ -70,6 +70,24 @@ export async function loadHlsJs() {
 }
 
 /**
+ * The `fLoader` of hls.js, which does not report that the request for an init segment was aborted. After a seek, hls.js 1.7.5 replaces
+ * that request, and takes the abort for a failure of the new load. It then tries again every 100 ms, and each try aborts the one before.
+ * @param {any} Hls
+ */
+export function segmentLoader(Hls) {
+  return class extends Hls.DefaultConfig.loader {
+    /**
+     * @param {{frag: {sn: number | "initSegment"}}} context
+     * @param {object} config
+     * @param {object} callbacks
+     */
+    load(context, config, callbacks) {
+      super.load(context, config, context.frag.sn === "initSegment" ? { ...callbacks, onAbort: undefined } : callbacks);
+    }
+  };
+}
+
+/**
  * Names qualities by their shorter side, such as `720p`, or by their bit rate if the sides do not differ.
  * @param {{width: number, height: number, bitrate: number}[]} levels
  */

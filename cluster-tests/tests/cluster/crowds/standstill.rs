@@ -1,0 +1,62 @@
+//! The viewers' page plays on where hls.js would stand still after a change of encoders.
+
+mod needs_system {
+    use selvage_cluster_tests::lab::browser::browse;
+    use selvage_cluster_tests::lab::fixture::Fixture;
+    use selvage_cluster_tests::lab::peer::publish;
+    use selvage_cluster_tests::lab::{Cluster, PLAYER};
+
+    const TOOLS: &str = r##"
+        const page = await browser.newPage();
+        page.on("pageerror", (error) => { throw error; });
+        const playsBeyond = (position) => page.waitForFunction((position) => {
+            const { played } = document.querySelector("video");
+            return played.length && played.end(played.length - 1) > Math.max(position, played.start(played.length - 1)) + 0.5;
+        }, position, { polling: 100 });"##;
+
+    fn watch(script: &str) {
+        let site = Cluster::plan(1, 1).start();
+        let _encoder = publish(Fixture::H264, &site.url(0, "live", "a"));
+        let (edge, end) = (
+            site.public(0),
+            "await page.unrouteAll({ behavior: 'ignoreErrors' });",
+        );
+        let script = format!("const EDGE = 'http://{edge}';{TOOLS}{script}{end}");
+        browse(&script).wait(3 * PLAYER).well("the page");
+    }
+
+    #[test]
+    fn hls_js_goes_on_after_a_seek_while_an_init_segment_loads_slowly() {
+        let script = r##"
+            let [suffix, inits, isHeld] = ["", 0, false];
+            // Without parts, hls.js loads a segment beside its init segment. With a suffix, new segments have another init segment.
+            await page.route(/low\.m3u8/, async (route) => {
+                const response = await route.fetch({ url: route.request().url().replace("low.m3u8", "live.m3u8") });
+                await route.fulfill({ response, body: (await response.text()).replaceAll('.mp4"', `.mp4${suffix}"`) });
+            });
+            const { promise: held, resolve: onHeld } = Promise.withResolvers();
+            await page.route(/\.m4s|\.mp4\?next/, async (route) => {
+                const isInit = route.request().url().endsWith("?next");
+                if (isInit && ++inits === 1) isHeld = true;
+                if (isHeld) return onHeld();
+                // The network is slower than the 100 ms after which hls.js tries again.
+                if (isInit) await new Promise((resolve) => setTimeout(resolve, 500));
+                await route.continue();
+            });
+            await page.goto(`${EDGE}/live/a#hls`);
+            await playsBeyond(0);
+            suffix = "?next";
+            await held;
+            const end = await page.evaluate(() => {
+                const { buffered } = document.querySelector("video");
+                return buffered.end(buffered.length - 1);
+            });
+            // A seek into the next segment cancels the held one.
+            await page.waitForFunction((end) => document.querySelector("video").duration > end + 3, end, { polling: 100 });
+            isHeld = false;
+            await page.evaluate((end) => (document.querySelector("video").currentTime = end + 3), end);
+            await playsBeyond(end + 3);
+            if (inits > 10) throw new Error(`${inits} requests for the init segment`);"##;
+        watch(script);
+    }
+}
