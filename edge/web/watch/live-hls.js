@@ -3,7 +3,7 @@
 import { cache, openViaCache } from "./cache.js";
 import { video } from "./dom.js";
 import { Margin } from "./margin.js";
-import { attach, loadHlsJs, play, qualityNames, segmentLoader } from "./source.js";
+import { attach, bufferedEnd, loadHlsJs, play, qualityNames, segmentLoader } from "./source.js";
 import { languageName, word } from "./words.js";
 
 /** @typedef {import("./source.js").Attempt} Attempt */
@@ -36,6 +36,35 @@ function watchForStandstill() {
     [position, lastEdge] = [video.currentTime, edge];
     return 1000 * grown > STALL_MS;
   };
+}
+
+/**
+ * Seeks past segments that add nothing to the buffer. Where one encoder follows another, a segment may lack a track, or have only
+ * a few milliseconds. hls.js considers only the segment at the end of the buffer and the next one, and loads nothing if it has both.
+ * @param {any} hls
+ * @param {(event: string, handle: (data: any) => void) => void} on Its handlers run after hls.js has chosen what to load next.
+ * @param {AbortSignal} signal
+ */
+function skipEmptySegments(hls, on, signal) {
+  /** The number of the segment that was loaded last. */
+  let loaded = NaN;
+  const look = () => {
+    const { fragments = [], startSN = 0 } = hls.latestLevelDetails ?? {};
+    const [last, next] = [fragments[loaded - startSN], fragments[loaded - startSN + 1]];
+    const waits = !video.paused && video.readyState < video.HAVE_FUTURE_DATA;
+    const isIdle = hls.inFlightFragments.main.state === "IDLE";
+    if (waits && isIdle && last && next && Math.max(bufferedEnd(), video.currentTime) < last.start) {
+      video.currentTime = next.start;
+    }
+  };
+  on("FRAG_BUFFERED", ({ frag }) => {
+    if (frag.type === "main") {
+      loaded = frag.sn;
+      look();
+    }
+  });
+  on("LEVEL_LOADED", look);
+  video.addEventListener("waiting", look, { signal });
 }
 
 /**
@@ -110,6 +139,7 @@ function start(Hls, { signal, onEnded, onFailed, offer }, url) {
     const entries = hls.audioTracks.map((/** @type {{lang?: string, name: string}} */ it) => languageName(it.lang, it.name));
     offer("language", { entries, chosen: hls.audioTrack, choose: (index) => (hls.audioTrack = index) });
   });
+  skipEmptySegments(hls, on, signal);
   const standsStill = watchForStandstill();
   on("LEVEL_UPDATED", ({ details }) => {
     if (standsStill(details.edge)) {

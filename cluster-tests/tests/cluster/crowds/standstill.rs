@@ -25,6 +25,44 @@ mod needs_system {
         browse(&script).wait(3 * PLAYER).well("the page");
     }
 
+    /// Such segments come where one encoder follows another, depending on the timing. This test makes them on their way to the page.
+    #[test]
+    fn hls_js_goes_on_after_two_segments_that_lack_a_track() {
+        let script = r##"
+            const SEGMENT = /-(\d{10,})[-.\d]*\.m4s/;
+            const numberOf = (request) => Number(SEGMENT.exec(request.url())?.[1]);
+            let [newest, firstEmpty] = [0, Infinity];
+            await page.route(SEGMENT, async (route) => {
+                const number = numberOf(route.request());
+                newest = Math.max(newest, number);
+                if (number < firstEmpty || number > firstEmpty + 1) return route.continue();
+                const response = await route.fetch();
+                const body = await response.body();
+                // Players ignore a `free` box, so each fragment loses its second track.
+                for (let moof = 0; moof < body.length; moof += body.readUInt32BE(moof)) {
+                    if (body.toString("latin1", moof + 4, moof + 8) !== "moof") continue;
+                    const second = body.indexOf("traf", body.indexOf("traf", moof) + 4);
+                    if (second > 0 && second < moof + body.readUInt32BE(moof)) body.write("free", second);
+                }
+                await route.fulfill({ response, body });
+            });
+            // The playlist stops growing, because the page skips to the live edge when it is far enough behind.
+            const { promise: goesOn, resolve: goOn } = Promise.withResolvers();
+            let isHeld = false;
+            await page.route(/low\.m3u8/, async (route) => {
+                isHeld ||= Number(new URL(route.request().url()).searchParams.get("_HLS_msn")) > firstEmpty + 2;
+                if (isHeld) await goesOn;
+                await route.continue();
+            });
+            await page.goto(`${EDGE}/live/a#hls`);
+            await playsBeyond(0);
+            firstEmpty = newest + 1;
+            await page.waitForRequest((it) => numberOf(it) > firstEmpty + 1);
+            goOn();
+            await playsBeyond(await page.evaluate(() => document.querySelector("video").currentTime));"##;
+        watch(script);
+    }
+
     #[test]
     fn hls_js_goes_on_after_a_seek_while_an_init_segment_loads_slowly() {
         let script = r##"
