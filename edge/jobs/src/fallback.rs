@@ -291,9 +291,8 @@ impl Fallback<'_> {
 
     async fn open(&self) -> Result<Source, Over> {
         let (context, stream) = (&self.job.context, self.job.stream.clone());
-        let slate = &self.job.rule.definition.slate;
         let options = Options {
-            is_replay: !slate.file.is_empty() || !slate.stream.is_empty(),
+            is_replay: context.streams.jobs().catalog().may_replay(&stream.path()),
             priority: Some(Priority::FALLBACK),
             epoch: Some(self.watcher.own_epoch.clone()),
             ..Options::default()

@@ -182,6 +182,14 @@ pub(super) async fn open(
         .map_err(|why| Failure::new("cluster", &format!("the rendition has no name: {why}")))?;
     let options = Options {
         has_stamps,
+        // A rendition with cuts of its own outlasts the publishes of its source, and so continues with the source's fallback.
+        is_replay: !has_stamps
+            && job
+                .context
+                .streams
+                .jobs()
+                .catalog()
+                .may_replay(&source.path()),
         ..Options::default()
     };
     Ok(job

@@ -26,6 +26,7 @@ mod needs_system {
     }
 
     /// Such segments come where one encoder follows another, depending on the timing. This test makes them on their way to the page.
+    #[weight(graphical)]
     #[test]
     fn hls_js_goes_on_after_two_segments_that_lack_a_track() {
         let script = r##"
@@ -63,6 +64,7 @@ mod needs_system {
         watch(script);
     }
 
+    #[weight(graphical)]
     #[test]
     fn hls_js_goes_on_after_a_seek_while_an_init_segment_loads_slowly() {
         let script = r##"

@@ -229,6 +229,13 @@ impl Catalog {
             .filter(|_| !self.is_on_demand(path))
     }
 
+    /// Whether a stream's fallback takes its frames from a file, a recording or another stream.
+    #[must_use]
+    pub fn may_replay(&self, path: &str) -> bool {
+        let replays = |rule: &About| rule.target.starts_with(FILE) || other_stream(rule).is_some();
+        self.fallback_of(path).is_some_and(replays)
+    }
+
     /// Whether the fallbacks of a stream lead back to it. Two such streams would pass their last frames to each other for ever.
     #[must_use]
     pub fn has_fallback_loop(&self, path: &str) -> bool {
