@@ -348,6 +348,11 @@ impl Gate {
         self.0.changed.send_if_modified(|()| is_new);
     }
 
+    /// See [`gate::Gate::learn_replays`].
+    pub fn learn_replays(&self, rules: Vec<gate::Replay>) {
+        self.machine().learn_replays(rules);
+    }
+
     /// See [`gate::Gate::channel`].
     pub fn channel(&self, stream: &model::StreamKey) -> gate::Channel {
         self.machine().channel(stream)

@@ -28,7 +28,18 @@ struct State {
 /// that recording, or `None` while it sends none. The edge confirms no later position while this value lives.
 pub type Reviewer = watch::Sender<Option<LogIndex>>;
 
+impl State {
+    fn is_leased(&self) -> bool {
+        self.leased_until.is_some_and(|end| Instant::now() < end)
+    }
+}
+
 impl Settings {
+    /// Whether the copy has every change that was acknowledged.
+    pub fn is_leased(&self) -> bool {
+        self.0.borrow().is_leased()
+    }
+
     /// The copy, which may be outdated.
     pub fn tables(&self) -> Arc<Tables> {
         self.0.borrow().tables.clone()
@@ -36,9 +47,8 @@ impl Settings {
 
     /// The copy, if it has every change that was acknowledged. `None` if the lease has lapsed, and is not renewed soon.
     pub async fn confirmed(&self) -> Option<Arc<Tables>> {
-        let is_leased = |state: &State| state.leased_until.is_some_and(|end| Instant::now() < end);
         let mut states = self.0.subscribe();
-        let leased = tokio::time::timeout(RENEWAL_TIMEOUT, states.wait_for(is_leased));
+        let leased = tokio::time::timeout(RENEWAL_TIMEOUT, states.wait_for(State::is_leased));
         Some(leased.await.ok()?.ok()?.tables.clone())
     }
 

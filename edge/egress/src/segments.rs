@@ -16,7 +16,7 @@ use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::aligner::Selection;
 use segment::multivariant::PartId;
-use segment::{Audience, Count, Packager, Popular};
+use segment::{Audience, Count, Flow, Packager, Popular};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -72,6 +72,7 @@ struct Packed {
     /// Span context of the publish.
     publish: Mutex<Option<SpanPlace>>,
     traced: Mutex<Packing>,
+    flow: Mutex<Flow>,
     charge: OutputCharge,
     /// Set when the process could not afford the stream's segments.
     short: OnceLock<Short>,
@@ -286,6 +287,15 @@ impl Live {
         }
     }
 
+    /// Whether an edge without a lease may serve the segments: see [`Flow`]. If so, only those of the running publish are kept.
+    pub fn keep_if_flowing(&self) -> bool {
+        let flows = self.packed.flow.lock().is_steady(Instant::now().into_std());
+        if flows {
+            self.packed.packager.lock().drop_earlier_publishes();
+        }
+        flows
+    }
+
     /// Why the stream was given up, if the process could not afford it.
     pub fn short(&self) -> Option<Short> {
         self.packed.short.get().copied()
@@ -357,6 +367,7 @@ impl Packed {
             is_given_up: AtomicBool::new(false),
             publish: Mutex::default(),
             traced: Mutex::default(),
+            flow: Mutex::default(),
             charge,
             short: OnceLock::new(),
         }
@@ -424,7 +435,13 @@ impl Output<Spans> for Packed {
         let before = packager.parts();
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),
-            Event::Media { items, traced, .. } => {
+            Event::Media {
+                items,
+                traced,
+                arrived,
+                ..
+            } => {
+                self.flow.lock().note(arrived);
                 let mut packing = self.traced.lock();
                 for item in items.iter() {
                     match item {

@@ -20,7 +20,7 @@ use segment::{Packager, QUERY, Refusal, Request};
 
 use super::charge::Price;
 use super::connection::Bypass;
-use super::refusal::{absent, because, full, refuse, short};
+use super::refusal::{absent, because, deny, full, refuse, short};
 use super::sender::Sender;
 use super::sharing::{briefly, share};
 use super::visits::{Guest, Wanted};
@@ -99,7 +99,7 @@ pub(super) async fn serve(
         Ok(guest) => guest,
         Err(refusal) => return *refusal,
     };
-    let live = match open(web, &guest, folder).await {
+    let live = match open(web, &guest, (folder, wanted)).await {
         Ok(live) => live,
         Err(response) => {
             guest.report(&response, file, || None);
@@ -141,7 +141,11 @@ fn is_extra_audio(folder: &Folder, live: &Live) -> bool {
 }
 
 /// The stream of a folder, or the response that says why there is none.
-async fn open(web: &Web, guest: &Guest, folder: &Folder) -> Result<Arc<Live>, Box<Response>> {
+async fn open(
+    web: &Web,
+    guest: &Guest,
+    (folder, wanted): (&Folder, Wanted<'_>),
+) -> Result<Arc<Live>, Box<Response>> {
     let lives = &web.segments;
     let open = |folder: &Folder| {
         ladder::open(lives, &guest.grant, folder).map_err(|why| Box::new(full(why.to_string())))
@@ -158,12 +162,32 @@ async fn open(web: &Web, guest: &Guest, folder: &Folder) -> Result<Arc<Live>, Bo
             }));
         }
     }
-    let live = open(folder)?;
+    let (mut live, settings) = (open(folder)?, web.gate.leased_settings());
+    if matches!(wanted, Wanted::Segment(_)) && !settings.is_leased() && !live.keep_if_flowing() {
+        Box::pin(until_lease_or_flow(web, guest, &live)).await?;
+        // The lease may have come with a withdrawal.
+        live = open(folder)?;
+    }
     let is_empty = web.page.is_cdn && live.look(Packager::newest).is_none();
     match is_empty && Box::pin(status::is_off(web, &guest.grant)).await {
         true => Err(Box::new(absent(live.why_no_media()))),
         false => Ok(live),
     }
+}
+
+/// Waits until the edge may serve the stream's segments again, and reviews the grant. Playlists have no frames, so they do not wait,
+/// and a player that has all segments outlasts the outage.
+async fn until_lease_or_flow(web: &Web, guest: &Guest, live: &Live) -> Result<(), Box<Response>> {
+    let settings = web.gate.leased_settings();
+    let returned = async {
+        while !settings.is_leased() && !live.keep_if_flowing() {
+            settings.changed().await;
+        }
+    };
+    let returned = tokio::time::timeout(TIMEOUT, returned).await;
+    returned.map_err(|_| absent(Fault::CUT_OFF))?;
+    let reviewed = guest.grant.watch().review(&web.gate);
+    reviewed.map_err(|refusal| deny(&refusal).into())
 }
 
 /// The variant that a request is about.

@@ -292,7 +292,7 @@ impl Fallback<'_> {
     async fn open(&self) -> Result<Source, Over> {
         let (context, stream) = (&self.job.context, self.job.stream.clone());
         let options = Options {
-            is_replay: context.streams.jobs().catalog().may_replay(&stream.path()),
+            is_replay: true,
             priority: Some(Priority::FALLBACK),
             epoch: Some(self.watcher.own_epoch.clone()),
             ..Options::default()

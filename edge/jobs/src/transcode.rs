@@ -183,13 +183,7 @@ pub(super) async fn open(
     let options = Options {
         has_stamps,
         // A rendition with cuts of its own outlasts the publishes of its source, and so continues with the source's fallback.
-        is_replay: !has_stamps
-            && job
-                .context
-                .streams
-                .jobs()
-                .catalog()
-                .may_replay(&source.path()),
+        is_replay: !has_stamps,
         ..Options::default()
     };
     Ok(job

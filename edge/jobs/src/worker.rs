@@ -367,6 +367,7 @@ impl Worker {
             ..
         } = plan;
         self.context.gate.learn_suffixes(Catalog::suffixes(&rules));
+        self.context.gate.learn_replays(Catalog::replays(&rules));
         self.context.streams.jobs().set_catalog(Catalog {
             cluster,
             rules,

@@ -229,6 +229,32 @@ fn live_hls_drops_a_broadcast_that_was_closed_on_air_when_its_encoder_goes() {
 }
 
 #[test]
+fn an_edge_that_is_cut_off_or_frozen_serves_no_live_segment_of_a_hidden_broadcast() {
+    for is_frozen in [false, true] {
+        let mut cached = Cached::start();
+        let (api, near, far) = (cached.api.clone(), cached.near.addr, cached.far.addr);
+        let mut encoder = Manual::publish(near, "choir");
+        send(&mut encoder, (far, ""), 2, 0..FRAMES);
+        let paths = until_some("the far edge has live segments", SOON, || {
+            Some(live_segments(far, "choir", 2)).filter(|paths| !paths.is_empty())
+        });
+        encoder.finish();
+        until_off_air(&api);
+        assert_ne!(live_frames(far, &paths), []);
+
+        if is_frozen {
+            cached.far.process.freeze();
+            api.must(HIDE);
+            cached.far.process.thaw();
+        } else {
+            cached.valve.set(Flow::Blocked);
+            api.must(HIDE);
+        }
+        assert_eq!(live_frames(far, &paths), [], "frozen: {is_frozen}");
+    }
+}
+
+#[test]
 fn a_player_loses_the_segment_that_it_has_loaded() {
     for change in [HIDE, ERASE] {
         let site = Cluster::plan(1, 1).start();

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_of, watched};
+use selvage_cluster_tests::lab::numbered::{self, FrameId, Manual, frames_of, watched};
 use selvage_cluster_tests::lab::{PLAYER, Server, Viewer, stays, until, until_some};
 use serde_json::Value;
 
@@ -106,6 +106,25 @@ fn a_deleted_recording_leaves_the_fallback() {
 #[test]
 fn a_private_broadcast_leaves_the_fallback_of_a_channel_that_becomes_public() {
     leaves_the_fallback("choir", r#"POST /channels/choir {"private":false}"#);
+}
+
+#[test]
+fn a_fallback_keeps_its_live_segments_when_another_stream_hides_a_broadcast() {
+    let folder = tempfile::tempdir().unwrap();
+    let server = start(folder.path());
+    let (api, edge) = (&server.api, server.rtmp);
+    let link = create(api, false);
+    record_fallback(&server, &link);
+    numbered::record(edge, "other", "record", 3);
+    api.until_recorded("live/other", 1);
+    let mut stalled = Manual::publish(edge, "choir");
+    send(&mut stalled, (edge, &link), 2, 0..30);
+    let paths = until_some("live HLS has the repeated broadcast", PLAYER, || {
+        Some(live_segments(edge, "choir", 1)).filter(|paths| !paths.is_empty())
+    });
+    let frames = live_frames(edge, &paths);
+    api.must(r#"POST /broadcasts/latest?stream=live/other {"visibility":"hidden"}"#);
+    assert_eq!(live_frames(edge, &paths), frames);
 }
 
 #[test]

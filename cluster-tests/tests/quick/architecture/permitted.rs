@@ -82,7 +82,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ]),
     ("edge-egress", &[
         "access", "api", "edge-access", "edge-cluster", "edge-config", "edge-observe", "edge-runtime",
-        "edge-transport", "flv", "jobs", "media", "model", "node", "recording", "relay", "rtmp", "segment",
+        "edge-transport", "flv", "media", "model", "node", "recording", "relay", "rtmp", "segment",
         "session",
     ]),
     ("edge-http", &[

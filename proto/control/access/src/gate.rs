@@ -50,7 +50,7 @@ use self::request::{Asked, Wanted};
 pub use self::request::{Caller, Connect, Connecting, Delete, Play, Publish, Request};
 pub use self::script::ScriptAccess;
 pub use self::standing::Standing;
-pub use self::withdrawals::Withdrawal;
+pub use self::withdrawals::{Replay, Withdrawal};
 use crate::channel::{ChannelName, Suffixes, Visibility};
 use crate::issued::IssuedKeys;
 pub use crate::pattern::is_in_folders;

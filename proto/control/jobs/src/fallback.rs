@@ -18,6 +18,8 @@ mod watch;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use access::gate::Replay;
+use model::{StreamKey, VhostName};
 use serde::{Deserialize, Serialize};
 
 pub use self::clip::{CLIP_BYTES_MAX, Clip, Collector, Loop};
@@ -229,11 +231,18 @@ impl Catalog {
             .filter(|_| !self.is_on_demand(path))
     }
 
-    /// Whether a stream's fallback takes its frames from a file, a recording or another stream.
+    /// The fallback rules that play a file, a recording or another stream, for the gate.
     #[must_use]
-    pub fn may_replay(&self, path: &str) -> bool {
-        let replays = |rule: &About| rule.target.starts_with(FILE) || other_stream(rule).is_some();
-        self.fallback_of(path).is_some_and(replays)
+    pub fn replays(rules: &[About]) -> Vec<Replay> {
+        let replay = |rule: &About| {
+            let path = other_stream(rule).or_else(|| rule.target.strip_prefix(FILE))?;
+            Some(Replay {
+                shown_on: rule.streams.as_str().parse().ok()?,
+                source: StreamKey::at_path(VhostName::default_vhost(), path).ok()?,
+            })
+        };
+        let fallbacks = rules.iter().filter(|rule| rule.kind == Kind::Fallback);
+        fallbacks.filter_map(replay).collect()
     }
 
     /// Whether the fallbacks of a stream lead back to it. Two such streams would pass their last frames to each other for ever.

@@ -54,7 +54,7 @@ pub struct Layout {
     pub(crate) is_start: bool,
     /// The audio track is MP3, which has no configuration that would say so during a pause.
     pub(crate) has_mp3: bool,
-    /// The frames are taken from a recording or from another stream.
+    /// The frames may be taken from a recording or from another stream.
     pub(crate) is_replay: bool,
     /// The formats of the tracks of a live publish.
     pub(crate) formats: Both<Signature>,

@@ -109,8 +109,8 @@ struct Placed {
 }
 
 impl Cutter {
-    /// For a publish whose frames are taken from a recording or from another stream. The cuts say so, and every edge can then
-    /// [drop the segments](crate::Packager::withdraw) when an operator closes a broadcast.
+    /// For a publish whose frames may be taken from a recording or from another stream. The cuts say so, and every edge can then
+    /// [drop the segments](crate::Packager::withdraw) when an operator closes a broadcast of that source.
     #[must_use]
     pub fn of_replay() -> Self {
         Self {

@@ -26,6 +26,7 @@ mod cutter;
 pub mod data;
 mod draft;
 mod ending;
+mod flow;
 pub mod format;
 mod fragment;
 #[cfg(feature = "fuzzing")]
@@ -59,6 +60,7 @@ pub use audience::{Audience, Count};
 pub use cut::{Cut, Layout, window_ms};
 pub use cutter::Cutter;
 pub use ending::Ending;
+pub use flow::Flow;
 pub use packager::{File, Packager, Problem};
 pub use parameter_sets::with_parameter_sets;
 pub use picture::{picture, picture_size};

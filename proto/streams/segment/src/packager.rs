@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
-use model::{Class, FourCc, Frame, MediaTime, Position, Withdrawn};
+use model::{Class, Epoch, FourCc, Frame, MediaTime, Position, Withdrawn};
 
 use crate::aligner::{Aligner, Selection};
 use crate::cut::{Cut, window_ms};
@@ -41,6 +41,8 @@ pub struct Packager {
     withholds_past: bool,
     /// See [`Self::withdraw`].
     withdrawn: Withdrawn,
+    /// The epoch and the number of the newest segment that was withheld or withdrawn.
+    dropped: Option<(Epoch, u64)>,
     /// Viewers no longer wait for a publisher.
     pub(crate) has_ended: bool,
     selection: Selection,
@@ -120,34 +122,56 @@ impl Packager {
 
     /// Drops all segments, and makes none of the frames that the edge or the origin has kept. Playlists begin at the next boundary.
     pub fn withhold_past(&mut self) {
-        self.segments.clear();
-        (self.open, self.is_interrupted, self.withholds_past) = (None, false, true);
-        self.playlists = Default::default();
-        self.parts += 1;
+        self.drop_withdrawn(Withdrawn {
+            publishes: Epoch(u64::MAX),
+            ..Withdrawn::default()
+        });
+        self.withholds_past = true;
     }
 
     /// Drops the segments of publishes that have become withdrawn. Such a publish may still be running, so the segments that follow
     /// are dropped when the publish ends. Returns whether `withdrawn` has brought anything new.
     pub fn withdraw(&mut self, withdrawn: Withdrawn) -> bool {
         let new = withdrawn.beyond(self.withdrawn);
-        self.withdrawn = self.withdrawn.join(withdrawn);
-        self.drop_withdrawn(new);
-        new != Withdrawn::default()
+        let is_new = new != Withdrawn::default();
+        if is_new {
+            self.withdrawn = self.withdrawn.join(withdrawn);
+            self.drop_withdrawn(new);
+        }
+        is_new
     }
 
+    /// Drops the segments of all publishes before the newest one.
+    pub fn drop_earlier_publishes(&mut self) {
+        let newest = self.next.map(|next| next.epoch).unwrap_or_default();
+        self.drop_withdrawn(Withdrawn {
+            publishes: Epoch(newest.0.saturating_sub(1)),
+            ..Withdrawn::default()
+        });
+    }
+
+    /// A playlist has no gaps, so the segments before a withdrawn one go, too.
     fn drop_withdrawn(&mut self, withdrawn: Withdrawn) {
-        let is_covered =
-            |segment: &Segment| withdrawn.covers(segment.epoch, segment.cut.is_replay());
-        if (self.open.as_ref()).is_some_and(|open| is_covered(&open.segment)) {
-            (self.open, self.is_interrupted) = (None, false);
-            self.segments.clear();
-        } else if let Some(last) = self.segments.iter().rposition(is_covered) {
-            self.segments.drain(..=last);
-        } else {
+        let open = self.open.as_ref().map(|open| &open.segment);
+        let all = self.segments.iter().chain(open).enumerate();
+        let covered =
+            all.filter(|(_, segment)| withdrawn.covers(segment.epoch, segment.cut.is_replay()));
+        let Some((index, last)) = covered.last() else {
             return;
+        };
+        self.dropped = Some((last.epoch, last.cut.number));
+        if index == self.segments.len() {
+            (self.open, self.is_interrupted) = (None, false);
         }
+        self.segments.drain(..self.segments.len().min(index + 1));
         self.playlists = Default::default();
         self.parts += 1;
+    }
+
+    /// Whether a file belongs to a segment that was withheld or withdrawn, or to an earlier one.
+    pub(crate) fn has_dropped(&self, name: &str) -> bool {
+        let is_dropped = |name: Name| Some((name.epoch, name.number)) <= self.dropped;
+        !self.has_file(name) && Name::parse(name).is_some_and(is_dropped)
     }
 
     /// Takes the next frame. Frames that it has had are ignored.

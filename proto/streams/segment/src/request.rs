@@ -98,6 +98,9 @@ impl Packager {
             Request::Media(name) => {
                 return match self.file(name) {
                     File::Here(data) => Some(Ok(Response::Media(data))),
+                    File::Soon | File::Unknown if self.has_dropped(name) => {
+                        Some(Err(Refusal::NoSuchFile))
+                    }
                     File::Soon => None,
                     // The first request after a restart of this edge may come before the stream.
                     File::Unknown => self.newest().map(|_| Err(Refusal::NoSuchFile)),

@@ -57,7 +57,7 @@ impl Gate {
         let Some(stream) = played else {
             return;
         };
-        terms.withdrawn = self.withdrawn(stream);
+        terms.withdrawn = self.withdrawn(stream, now);
         if let Some(ended) = self.end_of_closed_past(stream, now) {
             let public = terms.opening.unwrap_or(ended);
             terms.opening = Some(Opening {

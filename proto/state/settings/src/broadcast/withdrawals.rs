@@ -1,5 +1,7 @@
 //! Finds the changes that close frames which live outputs may still have, such as the last segments of live HLS.
 
+use std::collections::BTreeSet;
+
 use access::gate::Withdrawal;
 use ledger::tables::{Schema as _, Stored, Tables};
 use model::{Epoch, StreamKey, VhostName};
@@ -13,7 +15,7 @@ const KEPT_MS: u64 = 60_000;
 
 /// The withdrawals between two copies of the tables. Each has the wall time until which it matters.
 ///
-/// A change during a broadcast concerns only its recording, so that broadcast is withdrawn from live outputs when it leaves the air.
+/// A broadcast that is hidden or trimmed on air stays live, and is withdrawn from its own stream when it leaves the air.
 pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u64)> {
     // Every publish that has begun before these changes has a smaller epoch.
     let present = Epoch(crate::position(after).unwrap_or_default().0);
@@ -21,7 +23,7 @@ pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u
         let stream = StreamKey::at_path(VhostName::default_vhost(), name).ok()?;
         newest(after, &stream)
     };
-    let (mut found, mut closes_recording) = (Vec::new(), false);
+    let (mut found, mut replayed) = (Vec::new(), BTreeSet::new());
     for difference in after.since(before, Broadcast::TABLE) {
         let name = difference.path.key::<Broadcast>().map(stream_of);
         let now = difference.after.and_then(Stored::row::<Broadcast>);
@@ -33,8 +35,11 @@ pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u
             Some(earlier) => (closes_more(earlier, &now), leaves_air(earlier, &now)),
             None => (now.withholds_any(), false),
         };
-        closes_recording |= closes;
-        if is_on_air(&now) || !(closes || leaves_air && now.withholds_any()) {
+        if !(closes || leaves_air && now.withholds_any()) {
+            continue;
+        }
+        replayed.insert(name.to_owned());
+        if is_on_air(&now) {
             continue;
         }
         let successor = newest_of(name).filter(|newest| newest.began_ms > now.began_ms);
@@ -49,12 +54,15 @@ pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u
         let Some(Erasure(name)) = difference.after.and_then(Stored::row) else {
             continue;
         };
-        closes_recording = true;
-        if let Some(newest) = newest_of(&name).filter(|row| !is_on_air(row)) {
+        if let Some(newest) = newest_of(&name) {
             found.push((locate(&name, &newest, None, present), u64::MAX));
         }
+        replayed.insert(name);
     }
-    found.extend(closes_recording.then_some((Withdrawal::Replays(present), u64::MAX)));
+    let replays = replayed
+        .into_iter()
+        .map(|name| Withdrawal::Replays(name, present));
+    found.extend(replays.map(|withdrawal| (withdrawal, u64::MAX)));
     found
 }
 

@@ -43,10 +43,10 @@ fn stream() -> String {
 }
 
 #[test]
-fn hiding_a_past_broadcast_withdraws_its_publishes_and_all_replays() {
+fn hiding_a_past_broadcast_withdraws_its_publishes_and_its_replays() {
     let (found, present) = Log::with_broadcast(Presence::Left).withdrawn_by(Log::hide);
     let own = Withdrawal::Publishes(stream(), present);
-    assert_eq!(found, [own, Withdrawal::Replays(present)]);
+    assert_eq!(found, [own, Withdrawal::Replays(stream(), present)]);
 }
 
 #[test]
@@ -54,9 +54,10 @@ fn a_broadcast_that_is_hidden_on_air_is_withdrawn_when_its_encoder_goes() {
     for presence in [Presence::Left, Presence::Lost] {
         let mut log = Log::with_broadcast(Presence::OnAir);
         let (found, present) = log.withdrawn_by(Log::hide);
-        assert_eq!(found, [Withdrawal::Replays(present)]);
+        assert_eq!(found, [Withdrawal::Replays(stream(), present)]);
         let (found, present) = log.withdrawn_by(|log| log.see(1, presence));
-        assert_eq!(found, [Withdrawal::Publishes(stream(), present)]);
+        let own = Withdrawal::Publishes(stream(), present);
+        assert_eq!(found, [own, Withdrawal::Replays(stream(), present)]);
     }
 }
 
@@ -72,5 +73,18 @@ fn deleting_a_running_broadcast_closes_the_past_of_its_publish() {
     let delete = |log: &mut Log| log.change_newest(|row| row.delete(NOW * 1_000));
     let (found, present) = log.withdrawn_by(delete);
     let own = Withdrawal::Running(stream());
-    assert_eq!(found, [own, Withdrawal::Replays(present)]);
+    assert_eq!(found, [own, Withdrawal::Replays(stream(), present)]);
+}
+
+#[test]
+fn deleting_the_whole_recording_on_air_closes_the_past_of_the_publish() {
+    let erase = |log: &mut Log| {
+        log.transact(|draft| {
+            broadcast::note_erased(draft, &name("a").stream(), Some(Epoch(1)), NOW * 1_000);
+            Ok(())
+        })
+    };
+    let (found, present) = Log::with_broadcast(Presence::OnAir).withdrawn_by(erase);
+    let own = Withdrawal::Running(stream());
+    assert_eq!(found, [own, Withdrawal::Replays(stream(), present)]);
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use model::{Class, Epoch, FourCc, Frame, Kind, MediaTime, Position, Slot, Withdrawn};
 use proptest::prelude::*;
-use selvage_segment::{Cut, Cutter, File, Latency, Packager};
+use selvage_segment::{Cut, Cutter, File, Latency, Packager, Refusal, Request};
 
 const NOW: u64 = 1_766_000_000_000;
 
@@ -341,6 +341,15 @@ fn a_withdrawn_replay_loses_its_past_at_once_and_its_rest_when_it_ends() {
     assert!(packager.has_file("7-1766006000.m4s"));
     packager.withdraw(withdrawn);
     assert!(!packager.has_playlist() && !packager.has_file("7-1766006000.m4s"));
+    let answer = |name| packager.respond(Request::Media(name), &Vec::new);
+    assert!(matches!(
+        answer("7-1766006000.m4s"),
+        Some(Err(Refusal::NoSuchFile))
+    ));
+    assert!(
+        answer("7-1766006009.m4s").is_none(),
+        "a later segment may still come"
+    );
 
     // A fallback of another recording goes on.
     rest.iter()

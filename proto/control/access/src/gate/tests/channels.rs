@@ -240,3 +240,30 @@ fn a_rehearsal_is_withheld_from_all_but_previews_and_its_ends_end_their_plays() 
         assert!(!after.is_withheld() && after.opening().unwrap().follows_rehearsal);
     }
 }
+
+#[test]
+fn a_withdrawal_reaches_only_the_fallbacks_that_play_its_stream() {
+    use crate::gate::{Replay, Withdrawal};
+
+    let mut gate = running(Policy::default());
+    let rule = |shown_on: &str, source| Replay {
+        shown_on: shown_on.parse().unwrap(),
+        source: stream(source),
+    };
+    gate.learn_replays(vec![rule("live/former", "live/show")]);
+    gate.learn_replays(vec![
+        rule("live/chained", "live/foyer1"),
+        rule("live/foyer*", "live/show"),
+        rule("live/unrelated", "live/clip"),
+    ]);
+    let show = stream("live/show").to_string();
+    gate.withdraw(Withdrawal::Replays(show, model::Epoch(9)), at(0));
+    let replays = |path, seconds| gate.withdrawn(&stream(path), at(seconds)).replays.0;
+    for path in ["live/foyer1", "live/chained", "live/former"] {
+        assert_eq!((replays(path, 59), replays(path, 60)), (9, 0), "{path}");
+    }
+    assert_eq!(
+        (replays("live/unrelated", 0), replays("live/show", 0)),
+        (0, 0)
+    );
+}
