@@ -128,6 +128,7 @@ impl Converter {
         let launch = Launch {
             permit: job.child_permit("FFmpeg".to_owned(), Price::AUDIO)?,
             has_ceiling: true,
+            is_nice: false,
             outputs: 1,
         };
         let arguments = |pipes: &[i32]| jobs::ffmpeg::convert(treatment, pipes[0]);

@@ -47,6 +47,8 @@ pub(super) struct Launch {
     pub(super) permit: ChildPermit,
     /// Whether the kernel limits its allocations. Drivers of hardware encoders map far more memory than they use.
     pub(super) has_ceiling: bool,
+    /// Whether FFmpeg gives way to viewers on a busy machine. A converter of audio does not: it costs little, and viewers wait for it.
+    pub(super) is_nice: bool,
     /// The number of pipes for its outputs.
     pub(super) outputs: usize,
 }
@@ -103,11 +105,12 @@ pub fn exec_if_child() -> Option<ExitCode> {
         return Some(group::keep());
     }
     (first == AS_CHILD).then_some(())?;
-    let (parent, ceiling, program) = (arguments.next()?, arguments.next()?, arguments.next()?);
+    let (parent, ceiling) = (arguments.next()?, arguments.next()?);
+    let (nice, program) = (arguments.next()?.to_str()?.parse().ok()?, arguments.next()?);
     #[cfg(target_os = "linux")]
     let _ = rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL));
     if parent == OsStr::new(&std::os::unix::process::parent_id().to_string()) {
-        let _ = rustix::process::nice(NICE);
+        let _ = rustix::process::nice(nice);
         let _ = std::fs::write("/proc/self/oom_score_adj", OOM_FIRST);
         let mut command = std::process::Command::new(&program);
         command.args(arguments);
@@ -148,7 +151,7 @@ pub(super) fn is_installed(settings: &Jobs) -> bool {
 pub async fn check(settings: &Jobs) -> Result<(), String> {
     let shown = program(settings).display();
     let printed = async {
-        let mut command = command(settings, None)?;
+        let mut command = command(settings, None, true)?;
         let child = {
             let _alone = SPAWNING.lock();
             command
@@ -184,7 +187,7 @@ impl Ffmpeg {
     ) -> Result<(Self, ChildStdin, Vec<Tags>), Failure> {
         let start = || {
             let ceiling = launch.has_ceiling.then(|| launch.permit.ceiling());
-            let (mut tags, mut command) = (Vec::new(), command(settings, ceiling)?);
+            let (mut tags, mut command) = (Vec::new(), command(settings, ceiling, launch.is_nice)?);
             let alone = SPAWNING.lock();
             let mut inherited = Vec::new();
             for _ in 0..launch.outputs {
@@ -334,7 +337,7 @@ fn own_command() -> io::Result<Command> {
 }
 
 /// `ceiling` limits the bytes that the child can allocate.
-fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
+fn command(settings: &Jobs, ceiling: Option<u64>, is_nice: bool) -> io::Result<Command> {
     let mut command = own_command()?;
     let is_passed = |name: &OsStr| {
         VARIABLES
@@ -345,6 +348,7 @@ fn command(settings: &Jobs, ceiling: Option<u64>) -> io::Result<Command> {
         .arg(AS_CHILD)
         .arg(std::process::id().to_string())
         .arg(ceiling.unwrap_or(0).to_string())
+        .arg(if is_nice { NICE } else { 0 }.to_string())
         .arg(program(settings));
     command
         .env_clear()

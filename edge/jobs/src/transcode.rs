@@ -236,6 +236,7 @@ impl Session<'_> {
         let launch = Launch {
             permit: permit(self.job, &self.outputs, self.limit.size())?,
             has_ceiling: settings.encoder.is_empty(),
+            is_nice: true,
             outputs: self.outputs.names().len(),
         };
         let (mut ffmpeg, input, pipes) =

@@ -8,6 +8,7 @@ use std::time::Duration;
 use selvage_cluster_tests::lab::jobs::with_ffmpeg;
 use selvage_cluster_tests::lab::mediamtx::MediaMtx;
 use selvage_cluster_tests::lab::peer::encoder;
+use selvage_cluster_tests::lab::playlists::variants;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, stays, until};
 
 use self::bench::{Bench, Input};
@@ -85,6 +86,29 @@ fn a_destination_that_names_no_codecs_gets_aac_for_ac_3() {
     until("MediaMTX has both tracks", PLAYER, || {
         destination.count("2 tracks (H264, MPEG-4 Audio)") > 0
     });
+}
+
+#[test]
+fn a_converter_of_audio_has_the_priority_of_its_edge() {
+    let site = Cluster::plan(1, 1).start_with(&with_ffmpeg());
+    let (input, output) = (path("ac3"), url(site.srt(0), "", "live/a"));
+    let line = format!("-re -stream_loop -1 -i {input} -c copy -f mpegts {output}");
+    let _encoder = encoder(FFMPEG, &line);
+    // The variant has audio only after FFmpeg has set its priority.
+    until("HLS has the converted audio", PLAYER, || {
+        let (playlist, _) = variants(site.public(0), "live/a", 1);
+        playlist.contains("mp4a.40.2")
+    });
+    let nice = |process: &str| {
+        let stat = std::fs::read_to_string(format!("/proc/{process}/stat")).unwrap();
+        let (_, fields) = stat.rsplit_once(") ").unwrap();
+        fields.split(' ').nth(16).unwrap().to_owned()
+    };
+    let children = site.children();
+    assert!(!children.is_empty());
+    for child in children.keys() {
+        assert_eq!(nice(&child.to_string()), nice("self"));
+    }
 }
 
 #[test]

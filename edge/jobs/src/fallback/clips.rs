@@ -448,6 +448,7 @@ async fn run_ffmpeg(
     let launch = Launch {
         permit: job.child_permit("FFmpeg for the fallback".to_owned(), price)?,
         has_ceiling: true,
+        is_nice: true,
         outputs: 1,
     };
     let File { demuxer, slices } = input.file(image);

@@ -52,6 +52,7 @@ pub(super) fn start<'a>(
     let launch = Launch {
         permit: job.child_permit("FFmpeg".to_owned(), Price::PULL)?,
         has_ceiling: true,
+        is_nice: true,
         outputs: 1,
     };
     let (ffmpeg, input, mut outputs) = Ffmpeg::start(
