@@ -124,6 +124,7 @@ fn a_ready_backup_is_on_air_before_the_end_of_the_wait_disconnects_the_main_enco
     });
 
     site.cli("drain --now").well("drain");
+    let remaining = site.api(1);
     let log = site
         .edges
         .remove(0)
@@ -131,8 +132,7 @@ fn a_ready_backup_is_on_air_before_the_end_of_the_wait_disconnects_the_main_enco
         .wait(PLAYER)
         .well("the edge")
         .stderr;
-    site.api(1)
-        .until("/streams/live/a", |it| it["source"] == "backup");
+    remaining.until("/streams/live/a", |it| it["source"] == "backup");
     let place = |text: &str| log.find(text).unwrap_or_else(|| panic!("{text}: {log}"));
     assert!(place("on standby") < place("publish ends"), "{log}");
     drop(main);

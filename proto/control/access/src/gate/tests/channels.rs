@@ -258,7 +258,7 @@ fn a_withdrawal_reaches_only_the_fallbacks_that_play_its_stream() {
     ]);
     let show = stream("live/show").to_string();
     gate.withdraw(Withdrawal::Replays(show, model::Epoch(9)), at(0));
-    let replays = |path, seconds| gate.withdrawn(&stream(path), at(seconds)).replays.0;
+    let replays = |path, seconds: u64| gate.withdrawn(&stream(path), at(seconds * 1_000)).replays.0;
     for path in ["live/foyer1", "live/chained", "live/former"] {
         assert_eq!((replays(path, 59), replays(path, 60)), (9, 0), "{path}");
     }
