@@ -353,6 +353,12 @@ impl Gate {
         self.machine().learn_replays(rules);
     }
 
+    /// See [`gate::Gate::withdrawn`].
+    pub fn withdrawn(&self, stream: &model::StreamKey) -> model::Withdrawn {
+        let now = self.now();
+        self.machine().withdrawn(stream, now)
+    }
+
     /// See [`gate::Gate::channel`].
     pub fn channel(&self, stream: &model::StreamKey) -> gate::Channel {
         self.machine().channel(stream)

@@ -24,8 +24,8 @@ struct State {
     reviewers: Vec<watch::Receiver<Option<LogIndex>>>,
 }
 
-/// A part of the edge that sends a recording from its own memory. The value is the position of the settings by which it has checked
-/// that recording, or `None` while it sends none. The edge confirms no later position while this value lives.
+/// A job that sends earlier frames from its own memory. The value is the position of the settings by which the job has checked
+/// those frames, or `None` while it sends none. The edge confirms no later position while this value lives.
 pub type Reviewer = watch::Sender<Option<LogIndex>>;
 
 impl State {
@@ -63,7 +63,7 @@ impl Settings {
         self.0.borrow().origin_token.clone()
     }
 
-    /// Adds a [`Reviewer`] that sends no recording yet.
+    /// Adds a [`Reviewer`] that sends nothing yet.
     pub fn add_reviewer(&self) -> Reviewer {
         let (reviewer, position) = watch::channel(None);
         self.0.send_if_modified(|state| {
@@ -74,7 +74,7 @@ impl Settings {
         reviewer
     }
 
-    /// Waits until no [`Reviewer`] sends a recording by earlier settings than these.
+    /// Waits until no [`Reviewer`] sends frames by earlier settings than these.
     pub async fn until_reviewed(&self, position: LogIndex) {
         let reviewers = self.0.borrow().reviewers.clone();
         for mut reviewer in reviewers {

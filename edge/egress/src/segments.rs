@@ -11,7 +11,7 @@ use bytes::Bytes;
 use model::{StreamKey, Withdrawn};
 use node::budget::{Payer, Short};
 use node::telemetry::SpanPlace;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use relay::stream::Item;
 use relay::{Event, Output, Reach, SubscriptionId};
 use segment::aligner::Selection;
@@ -48,8 +48,6 @@ type Named = (Key, Weak<Live>);
 pub struct Live {
     packed: Arc<Packed>,
     asked: Mutex<Instant>,
-    /// The newest [opening](Grant::opening) of the channel. The packager has no frames from before it.
-    opened: Mutex<Option<Duration>>,
     /// A popular file stays in slices if the process cannot afford its copy.
     popular: Mutex<Popular<Option<Arc<Whole>>>>,
     /// The stream that its players watch, which is the source of a rendition, and their loads.
@@ -59,7 +57,11 @@ pub struct Live {
 
 /// Written by the stream, read by requests.
 struct Packed {
+    /// Locked only by [`Self::packager`].
     packager: Mutex<Packager>,
+    closed: Mutex<Closed>,
+    /// The packager does not know all of `closed` yet.
+    has_closed_more: AtomicBool,
     /// [`Packager::last_part`], for the playlists of other variants, which are made while their own packagers are locked.
     last_part: Mutex<Option<PartId>>,
     /// By [`Queue`].
@@ -76,6 +78,16 @@ struct Packed {
     charge: OutputCharge,
     /// Set when the process could not afford the stream's segments.
     short: OnceLock<Short>,
+}
+
+/// The past that grants have closed.
+#[derive(Default)]
+struct Closed {
+    /// The newest [opening](Grant::opening) of the channel.
+    opened: Option<Duration>,
+    /// The packager still has frames from before that opening.
+    is_reopened: bool,
+    withdrawn: Withdrawn,
 }
 
 /// Where a request waits. Requests for a new part are woken first: a player has more time for the playlist, which only
@@ -165,7 +177,7 @@ impl Lives {
         let opened = opening.map(|it| it.at);
         let mut by_key = self.by_key.lock();
         if let Some(live) = by_key.get(key).filter(|it| it.short().is_none()) {
-            live.withhold(opened, withdrawn);
+            live.packed.close(opened, withdrawn);
             *live.asked.lock() = Instant::now();
             live.packed.charge.join(account);
             if !live.packed.is_known.load(Ordering::Relaxed) {
@@ -182,15 +194,15 @@ impl Lives {
             self.streams.charge(&key.0, account)?,
         ));
         if opening.is_some_and(|it| it.is_recent) {
-            packed.packager.lock().withhold_past();
+            packed.packager().withhold_past();
         }
-        packed.packager.lock().withdraw(withdrawn);
+        packed.closed.lock().opened = opened;
+        packed.close(opened, withdrawn);
         let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
             packed,
             asked: Mutex::new(Instant::now()),
-            opened: Mutex::new(opened),
             popular: Mutex::default(),
             audience: Mutex::default(),
         });
@@ -274,24 +286,11 @@ impl Live {
         self.look(Packager::newest).is_some()
     }
 
-    /// Drops the segments of the time in which the channel was private, once for each opening, and those of withdrawn publishes.
-    fn withhold(&self, opened: Option<Duration>, withdrawn: Withdrawn) {
-        let (mut known, mut packager) = (self.opened.lock(), self.packed.packager.lock());
-        let is_reopened = opened > *known;
-        if is_reopened {
-            *known = opened;
-            packager.withhold_past();
-        }
-        if packager.withdraw(withdrawn) || is_reopened {
-            *self.packed.last_part.lock() = packager.last_part();
-        }
-    }
-
     /// Whether an edge without a lease may serve the segments: see [`Flow`]. If so, only those of the running publish are kept.
     pub fn keep_if_flowing(&self) -> bool {
         let flows = self.packed.flow.lock().is_steady(Instant::now().into_std());
         if flows {
-            self.packed.packager.lock().drop_earlier_publishes();
+            self.packed.packager().drop_earlier_publishes();
         }
         flows
     }
@@ -326,7 +325,7 @@ impl Live {
     pub fn count(&self, stream: &StreamKey, file: &str) {
         let mut audience = self.audience.lock();
         let (_, audience) = audience.get_or_insert_with(|| (stream.clone(), Audience::default()));
-        audience.note(&self.packed.packager.lock(), file);
+        audience.note(&self.packed.packager(), file);
     }
 
     /// A segment or a part that many players ask for.
@@ -341,7 +340,7 @@ impl Live {
 
     /// Looks at the segments.
     pub fn look<R>(&self, look: impl Fn(&Packager) -> R) -> R {
-        look(&self.packed.packager.lock())
+        look(&self.packed.packager())
     }
 
     /// Waits until `look` finds something; `None` if it does not in time.
@@ -360,6 +359,8 @@ impl Packed {
         let playlists = Waiting::default();
         Self {
             packager: Mutex::new(Packager::of(selection)),
+            closed: Mutex::default(),
+            has_closed_more: AtomicBool::new(false),
             last_part: Mutex::default(),
             queues: [Waiting::new(Turn::before(&playlists, 0)), playlists],
             is_known: AtomicBool::new(false),
@@ -371,6 +372,33 @@ impl Packed {
             charge,
             short: OnceLock::new(),
         }
+    }
+
+    /// Closes the segments from before an opening, and those of withdrawn publishes. The packager is not locked here: a request
+    /// that holds that lock opens the other variants, and so waits for the table of streams, which the caller holds.
+    fn close(&self, opened: Option<Duration>, withdrawn: Withdrawn) {
+        let mut closed = self.closed.lock();
+        let withdrawn = closed.withdrawn.join(withdrawn);
+        if opened > closed.opened || withdrawn != closed.withdrawn {
+            closed.is_reopened |= opened > closed.opened;
+            (closed.opened, closed.withdrawn) = (opened.max(closed.opened), withdrawn);
+            self.has_closed_more.store(true, Ordering::Release);
+        }
+    }
+
+    /// Locks the packager, which has then dropped everything that was [closed](Self::close).
+    fn packager(&self) -> MutexGuard<'_, Packager> {
+        let mut packager = self.packager.lock();
+        if self.has_closed_more.load(Ordering::Acquire) {
+            let mut closed = self.closed.lock();
+            self.has_closed_more.store(false, Ordering::Relaxed);
+            if std::mem::take(&mut closed.is_reopened) {
+                packager.withhold_past();
+            }
+            packager.withdraw(closed.withdrawn);
+            *self.last_part.lock() = packager.last_part();
+        }
+        packager
     }
 
     /// Ends the wait of all requests.
@@ -387,7 +415,7 @@ impl Packed {
         patience: Duration,
         look: impl Fn(&Packager) -> Option<R>,
     ) -> Option<R> {
-        let look = || look(&self.packager.lock());
+        let look = || look(&self.packager());
         if let Some(found) = look() {
             return Some(found);
         }
@@ -431,7 +459,7 @@ impl Output<Spans> for Packed {
         if let Event::Attached { publish, .. } | Event::Traced { publish, .. } = &event {
             *self.publish.lock() = *publish;
         }
-        let mut packager = self.packager.lock();
+        let mut packager = self.packager();
         let before = packager.parts();
         match event {
             Event::Attached { backlog, .. } => packager.read(&backlog),
@@ -480,6 +508,19 @@ mod tests {
     use futures_util::FutureExt as _;
 
     use super::*;
+
+    #[test]
+    fn a_request_closes_the_past_while_another_one_holds_the_packager() {
+        let packed = Packed::new(Selection::default(), OutputCharge::free());
+        let withdrawn = Withdrawn {
+            publishes: model::Epoch(7),
+            ..Withdrawn::default()
+        };
+        let held = packed.packager();
+        packed.close(Some(IDLE), withdrawn);
+        drop(held);
+        assert!(!packed.packager().withdraw(withdrawn), "the packager knows");
+    }
 
     #[tokio::test]
     async fn playlists_are_woken_when_each_request_for_a_part_has_run_or_left() {

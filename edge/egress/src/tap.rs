@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use media::Backlog;
-use model::{Frame, Position};
+use model::{Epoch, Frame, Position};
 use node::telemetry::SpanPlace;
 use node::telemetry::frames::Passing;
 use parking_lot::{Mutex, MutexGuard};
@@ -49,6 +49,12 @@ impl Tap {
             }
             self.changed().await;
         }
+    }
+
+    /// Whether this publish is still on air.
+    pub fn is_live(&self, epoch: Epoch) -> bool {
+        let state = self.shared.state();
+        state.live().is_some_and(|backlog| backlog.epoch() == epoch)
     }
 
     /// The frame at a position, which then moves to the next one.

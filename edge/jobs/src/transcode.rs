@@ -11,7 +11,7 @@ use jobs::limits::STALL;
 use jobs::memory::{Price, Size};
 use jobs::transcoder::{BEHIND_MS, FrameLimit, Outputs, Start, Transcoder, Watchdog, inventory};
 use jobs::wire::{Failure, State};
-use model::{Class, Kind, MediaTime, Position, StreamKey};
+use model::{Class, Epoch, Kind, MediaTime, Position, StreamKey};
 use node::telemetry::frames::{KeyValue, Passing};
 use relay::tap::Tapped;
 use segment::inventory::Inventory;
@@ -22,6 +22,7 @@ use super::ffmpeg::{Ffmpeg, Launch, Tags};
 use super::job::{Attempt, Job};
 use super::permits::ChildPermit;
 use edge_access::Grant;
+use edge_cluster::settings::Reviewer;
 use edge_egress::frame_traces;
 use edge_egress::tap::Tap;
 use edge_ingest::{Options, Source};
@@ -52,6 +53,9 @@ struct Session<'a> {
     /// The traced frames that FFmpeg has not returned yet: the index of the rendition, and the time of the frame.
     traced: Vec<(usize, MediaTime, Passing)>,
 }
+
+/// How often a job checks whether a withdrawn source has ended.
+const WITHDRAWN_CHECK: Duration = Duration::from_millis(20);
 
 /// Why a session ends.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -127,7 +131,11 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 past_until: Some(Instant::now() + PAST_WITHIN),
                 traced: Vec::new(),
             };
-            let end = session.run().await;
+            let reviewer = job.context.gate.leased_settings().add_reviewer();
+            let end = tokio::select! {
+                end = session.run() => end,
+                () = until_withdrawn(job, &tap, start.at.epoch, &reviewer) => Ok(End::Changed),
+            };
             let end = end.map_err(|it| jobs::ffmpeg::with_remedy(it, &session.source));
             for rendition in session.renditions {
                 match end {
@@ -141,6 +149,25 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             }
         }
     })
+}
+
+/// Returns when the source's publish has ended and is withdrawn. A busy FFmpeg is seconds behind, and its frames must not follow.
+async fn until_withdrawn(job: &Job, tap: &Tap, epoch: Epoch, reviewer: &Reviewer) {
+    let (gate, copy) = (&job.context.gate, job.context.gate.leased_settings());
+    loop {
+        let (changed, position) = (copy.changed(), settings::position(&copy.tables()));
+        // The job cannot tell whether its source is a replay. An encoder's publish goes on, so it is not affected.
+        let is_covered = gate.withdrawn(&job.stream).covers(epoch, true);
+        if is_covered && !tap.is_live(epoch) {
+            return;
+        }
+        reviewer.send_replace(position);
+        if is_covered {
+            tokio::time::sleep(WITHDRAWN_CHECK).await;
+        } else {
+            changed.await;
+        }
+    }
 }
 
 /// What a job makes of a source, after it has made `before`.

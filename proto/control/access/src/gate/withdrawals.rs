@@ -105,8 +105,10 @@ impl Gate {
         }
     }
 
-    /// An output that is in use learns of a withdrawal within [`PAST_KEPT`], and a new output gets no older frames.
-    pub(super) fn withdrawn(&self, stream: &StreamKey, now: Now) -> Withdrawn {
+    /// The stream's publishes that were withdrawn in the last minute. An output that is in use learns of that within this time, and a
+    /// new output gets no older frames.
+    #[must_use]
+    pub fn withdrawn(&self, stream: &StreamKey, now: Now) -> Withdrawn {
         let own = self.withdrawals_of(stream);
         let own = own.filter(|recent| now.uptime < recent.kept_until);
         let replays = (self.withdrawals.replays.iter())
