@@ -5,6 +5,7 @@ mod edges;
 mod fallbacks;
 mod ids;
 mod model;
+mod qualities;
 mod renditions;
 mod stranger;
 mod update;
