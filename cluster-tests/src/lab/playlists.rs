@@ -29,15 +29,15 @@ pub fn variants(edge: SocketAddr, stream: &str, count: usize) -> (String, Vec<St
 /// A segment in a media playlist.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Segment {
-    /// Its file.
+    /// The segment's file.
     pub name: String,
     /// The file of its initialization section.
     pub init: String,
-    /// Its program date and time.
+    /// The segment's program date and time.
     pub date: String,
-    /// Its discontinuity sequence number.
+    /// The segment's discontinuity sequence number.
     pub discontinuity: u64,
-    /// Its duration.
+    /// The segment's duration.
     pub duration_ms: u64,
 }
 
@@ -119,7 +119,7 @@ pub fn until_aligned(edges: &[SocketAddr], folders: &[String], after: u64) -> u6
     number
 }
 
-/// Its presentation time and its flags, if the file has video. All frames must decode.
+/// The presentation time and the flags of the first video frame, if the file has video. All frames must decode.
 pub fn first_video_frame(file: &[u8]) -> Option<String> {
     let path = tempfile::NamedTempFile::with_suffix(".mp4").unwrap();
     std::fs::write(&path, file).unwrap();
