@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use edge::{BuildError, Coalesce, Edge, Trials};
+use edge::{BuildError, Coalesce, Edge};
 use node::config::{Invalid, Loaded, Secret, Sources};
 use node::process::{Failure, Setup};
 use node::resolve::Entry;
@@ -157,19 +157,9 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         built.push((edge, edge_drain));
     }
     let mut edges = JoinSet::new();
-    let addresses = built
-        .iter()
-        .map(|(edge, _)| (edge.id.to_string(), edge.rtmp_addr));
-    let trials = Trials {
-        edges: addresses.collect(),
-        kill: origins.killer(),
-    };
     let mut hints = String::new();
     for (edge, drain) in built {
         let health = edge.health();
-        if flags.bind.is_loopback() {
-            edge.set_trials(trials.clone());
-        }
         hints.push_str(&hint(&edge, key.as_deref()));
         let announce = edge.listeners();
         edges.spawn(node::task::boxed(edge.run(drain)));
@@ -177,7 +167,11 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         health.until_ready().await;
         announce.announce();
     }
-    say(&hints);
+    origins.kill_at_signals()?;
+    let process = std::process::id();
+    say(&format!(
+        "{hints}\nTo kill an origin for 5 s: kill -USR1 {process}"
+    ));
 
     while let Some(ended) = edges.join_next().await {
         ended??;
@@ -237,7 +231,6 @@ impl Flags {
         if is_free("drain_grace") {
             config.drain_grace = GRACE;
         }
-        config.http.console |= is_free("http.console");
         config.http.player_libraries = self
             .player_libraries
             .clone()
@@ -341,7 +334,7 @@ fn hint(edge: &Edge, key: Option<&str>) -> String {
         "\n{id}\n  OBS     server  rtmp://{rtmp}/live    stream key  a{with_key}\n  \
          publish         ffmpeg -re -i FILE -c copy -f flv {quote}rtmp://{rtmp}/live/a{with_key}{quote}\n  \
          play            ffplay rtmp://{rtmp}/live/a\n  \
-         in a browser    http://{rtmp}/\n"
+         in a browser    http://{rtmp}/live/a\n"
     );
     if let Some(admin) = edge.admin_addr {
         text.push_str(&format!(

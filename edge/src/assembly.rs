@@ -46,9 +46,7 @@ use edge_config::limits::{HTTP_STREAMS_MAX, RECONNECT_SPREAD};
 use edge_config::{Config, Exchange, PassphraseError, Unusable, load_exchanges};
 use edge_egress::segments::Lives;
 use edge_egress::{Readers, Recordings};
-use edge_http::{
-    self as http, Console, PlayerLibraries, Senders, Trials, UnreadableLibrary, Visits, Web,
-};
+use edge_http::{self as http, PlayerLibraries, Senders, UnreadableLibrary, Visits, Web};
 use edge_jobs::exchange::{self, Exchanges};
 use edge_jobs::reloading::{self, Configured};
 use edge_jobs::worker::{Running, Worker};
@@ -224,8 +222,6 @@ impl Edge {
         let calls = Calls::made(&metrics).naming(Some(origins.following().header()));
         let client = Client::new(config.link.clone(), client_tls, calls);
         let listed = OriginList::new(client.clone(), addresses.clone());
-        let console = (config.http.console)
-            .then(|| Console::new(&config.id, listed.clone(), &gate, &readers));
         let library = Library::new(&listed, gate.leased_settings().clone(), &budget);
         // Both were validated.
         let (proxies, pages) = (config.trusted_proxies(), config.pages());
@@ -261,7 +257,6 @@ impl Edge {
             token_fingerprint: config.admin.fingerprint().into(),
             tunnels,
             channels: http::ChannelPages::new(gate.clone(), Posters::new(listed.clone(), &budget)),
-            console,
             player_libraries: PlayerLibraries::load(config.http.player_libraries.as_deref())?,
             page: http::PageSettings::load(&config.http)?,
         };
@@ -320,13 +315,6 @@ impl Edge {
             exchanges,
             rules,
         })
-    }
-
-    /// Lets visitors of the console try what happens when an origin fails. To be called before the edge runs.
-    pub fn set_trials(&self, trials: Trials) {
-        if let Some(console) = &self.web.console {
-            console.set_trials(trials);
-        }
     }
 
     /// Follows the configuration file. Access rules and rules for jobs take effect at once; any other change is a problem.

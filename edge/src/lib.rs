@@ -35,6 +35,6 @@ mod assembly;
 pub use assembly::{BuildError, Edge, Flags, Listeners, Origins, Restart, check, main};
 pub use edge_config as config;
 pub use edge_config::{Coalesce, Config};
-pub use edge_http::{BadWords, Trials, UnreadableLibrary};
+pub use edge_http::{BadWords, UnreadableLibrary};
 pub use edge_jobs::exec_if_child;
 pub use relay::route;

@@ -1,4 +1,4 @@
-//! Origins that visitors of the console can kill.
+//! Origins that a signal can kill.
 //!
 //! Each runs in a thread with a runtime of its own. When that is dropped, the origin ends as a killed process does: at once,
 //! without a word to the others. Only its log stays.
@@ -18,6 +18,7 @@ use node::shutdown::Drain;
 use origin::log::Folder;
 use origin::{Origin, Parts};
 use parking_lot::Mutex;
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
 use tokio::task::JoinSet;
 
@@ -86,13 +87,17 @@ impl Origins {
         addresses.map(Entry::from).collect()
     }
 
-    /// Kills the origin with a name. Returns whether it was running.
-    pub(super) fn killer(&self) -> Arc<dyn Fn(&str) -> bool + Send + Sync> {
-        let members = self.members.clone();
-        Arc::new(move |id| {
-            let member = members.iter().find(|member| member.id == id);
-            member.is_some_and(|member| member.kill())
-        })
+    /// Each SIGUSR1 from now on kills one running origin. The origins take turns.
+    pub(super) fn kill_at_signals(&self) -> std::io::Result<()> {
+        let mut signals = signal(SignalKind::user_defined1())?;
+        let count = self.members.len();
+        let mut turns = self.members.clone().into_iter().cycle();
+        node::task::spawn(async move {
+            while signals.recv().await.is_some() {
+                turns.by_ref().take(count).find(|member| member.kill());
+            }
+        });
+        Ok(())
     }
 
     /// Resolves when all have ended.

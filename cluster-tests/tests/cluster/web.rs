@@ -3,13 +3,12 @@
 mod captions;
 mod channel_page;
 mod chat;
-mod console;
 mod delay;
 mod firefox;
 mod freeze;
 mod library;
-mod pages;
 mod player;
+mod publish;
 mod rooms;
 mod scripted;
 mod stalls;

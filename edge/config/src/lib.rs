@@ -152,10 +152,6 @@ pub struct Http {
     /// RTMP. `true` adds `listen.http`, and `false` turns streams over HTTP off. `false` also turns WebRTC off. `listen.http` takes
     /// 48 viewers of HTTP-FLV.
     pub streams: Option<bool>,
-    /// Whether `/` is a public list of the cluster's nodes, and of the streams that the visitor may play. For the operators' console,
-    /// see `admin.listen`. Without the list, `/` shows the public channels. Streams that only a webhook or a script can allow are
-    /// never listed.
-    pub console: bool,
     /// Other web origins, such as `https://www.example.com`, whose pages may [connect to the
     /// edge](docs/shared-objects.md#put-the-page-on-a-real-server) and use [access rules by network](docs/security.md#what-can-go-wrong).
     /// `*` allows all. A rule with only `from` does not apply to requests from other web origins, because any page could otherwise

@@ -161,11 +161,6 @@ impl Config {
     }
 
     fn validate_listeners(&self) -> Result<(), Invalid> {
-        require(
-            !self.http.console || self.http.streams != Some(false),
-            ("http.console", true),
-            "false beside http.streams = false",
-        )?;
         let key = self.rtmfp.developer_key.as_ref();
         require(
             key.is_none_or(|key| !key.expose().is_empty()),

@@ -10,7 +10,6 @@ mod charge;
 mod chat;
 mod client;
 pub mod connection;
-mod console;
 mod crowds;
 mod flv;
 mod hls;
@@ -37,8 +36,6 @@ use model::StreamKey;
 
 pub use self::admin::admin_routes;
 pub use self::channels::ChannelPages;
-pub use self::console::Console;
-pub use self::console::Trials;
 pub use self::crowds::Crowds;
 pub use self::player_libraries::PlayerLibraries;
 pub use self::player_libraries::UnreadableLibrary;
@@ -81,8 +78,6 @@ pub struct Web {
     pub token_fingerprint: bytes::Bytes,
     pub tunnels: Tunnels,
     pub channels: ChannelPages,
-    /// If the page at `/` is the console.
-    pub console: Option<Console>,
     pub player_libraries: PlayerLibraries,
     pub page: PageSettings,
 }
@@ -115,7 +110,6 @@ impl Web {
             ),
             token_fingerprint: bytes::Bytes::new(),
             tunnels: Tunnels::default(),
-            console: None,
             player_libraries: PlayerLibraries::default(),
             page: PageSettings::default(),
         }

@@ -1,5 +1,5 @@
-//! Web pages: `/live/a` plays `/live/a.flv`, `/` may be the console, and others are below `/selvage`. They load nothing from
-//! other hosts, and their links are relative, so a proxy may put them below any path.
+//! Web pages: `/live/a` plays `/live/a.flv`, `/` lists the public channels, and `/selvage/publish` sends a camera. The pages load
+//! nothing from other hosts, and their links are relative, so a proxy may put them below any path.
 
 use std::sync::Arc;
 
@@ -8,16 +8,9 @@ use axum::http::{HeaderMap, HeaderName, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 
-use super::{Console, Senders, Web, client, watch};
+use super::{Senders, Web, client, watch};
 
-/// The console.
-const CONSOLE: &str = include_str!("../../web/console.html");
-
-/// Pages with an address of their own.
-const OTHERS: &[(&str, &str)] = &[
-    ("/selvage/objects", include_str!("../../web/objects.html")),
-    ("/selvage/publish", include_str!("../../web/publish.html")),
-];
+const PUBLISH: &str = include_str!("../../web/publish.html");
 
 /// Files of `edge/web` with one content type: their paths, type and content.
 macro_rules! files {
@@ -27,17 +20,12 @@ macro_rules! files {
 }
 
 const STYLES: &[(&str, &str, &str)] =
-    files!("text/css": "console.css" "objects.css" "watch/chat.css" "watch/page.css");
+    files!("text/css": "publish.css" "watch/chat.css" "watch/page.css");
 
 const SCRIPTS: &[(&str, &str, &str)] = files!("text/javascript":
-    "console.js"
-    "names.js"
-    "objects.js"
     "player.js"
     "publish.js"
-    "remote.js"
     "root.js"
-    "trials.js"
     "watch/air.js"
     "watch/archive.js"
     "watch/beacons.js"
@@ -86,11 +74,11 @@ const DEPTH_MAX: usize = 256;
 
 /// The pages without a stream, and the files.
 pub(super) fn routes(web: &Web) -> Router<Senders> {
-    let (console, libraries) = (web.console.as_ref(), &web.player_libraries);
-    let first = console.map_or_else(|| watch::form(web), |_| CONSOLE.to_owned());
-    let mut router = console.map_or_else(Router::new, Console::routes);
-    let others = OTHERS.iter().map(|&(path, text)| (path, text.to_owned()));
-    for (path, text) in others.chain([("/", first)]) {
+    let mut router = Router::new();
+    for (path, text) in [
+        ("/", watch::form(web)),
+        ("/selvage/publish", PUBLISH.to_owned()),
+    ] {
         let text = Arc::<str>::from(text);
         router = router.route(path, get(move || std::future::ready(html(&text, path))));
     }
@@ -99,7 +87,7 @@ pub(super) fn routes(web: &Web) -> Router<Senders> {
         let answer = (headers, content);
         router = router.route(path, get(move || std::future::ready(answer)));
     }
-    for (package, content) in libraries.files() {
+    for (package, content) in web.player_libraries.files() {
         let answer = move || match &content {
             Some(content) => {
                 let headers = [(header::CONTENT_TYPE, "text/javascript"), CACHED, FOR_ALL];

@@ -327,13 +327,6 @@ impl Sender {
             .unwrap_or_default()
     }
 
-    /// Whether it is a page of this edge, in a browser on this machine.
-    pub(super) fn is_own_page(&self) -> bool {
-        let origin = self.header(header::ORIGIN);
-        let is_own = origin.is_some_and(|origin| is_own_origin(origin, &self.uri, &self.headers));
-        is_own && self.peer.ip().is_loopback() && !self.peer.is_relayed
-    }
-
     /// The client for the gate. `query` is its query without what changes from request to request.
     pub(super) fn caller(&self, query: &str) -> Caller {
         let mut caller = Caller::over_http(self.peer, self.page(), self.is_cross_origin);
@@ -575,22 +568,6 @@ mod tests {
             "https://www.example.com.evil.example"
         ));
         assert!(check(None, FAR, "https://evil.example"));
-    }
-
-    #[test]
-    fn only_the_console_can_kill() {
-        let check = |host, origin| {
-            let sender = sender(None, HERE, &[("host", host), ("origin", origin)]);
-            sender.unwrap().is_own_page()
-        };
-        assert!(check("127.0.0.1:1935", "http://127.0.0.1:1935"));
-        assert!(check("localhost:1935", "http://localhost:1935"));
-        assert!(check("[::1]:1935", "http://[::1]:1935"));
-        assert!(!check("127.0.0.1:1935", ""), "no page");
-        assert!(!check("127.0.0.1:1935", "null"));
-        assert!(!check("127.0.0.1:1935", "https://evil.example"));
-        assert!(!check("127.0.0.1:1935", "http://127.0.0.1:8000"));
-        assert!(!check("evil.example:1935", "http://evil.example:1935"));
     }
 
     #[test]

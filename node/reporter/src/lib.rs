@@ -53,8 +53,10 @@ pub trait Parts: Send + Sync {
     /// An origin has said how many edges get beacons.
     fn share_beacons(&self, _edges: u32) {}
 
-    /// The node's streams now.
-    fn activity(&self) -> NodeActivity;
+    /// An edge's streams now.
+    fn activity(&self) -> NodeActivity {
+        NodeActivity::default()
+    }
 
     /// The node's statistics now. [`process_statistics`] has the part that all nodes share.
     fn statistics(&self) -> Boxed<'_, NodeStatistics>;

@@ -17,9 +17,7 @@ use std::time::Duration;
 
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::reports_server::{self, ReportsServer};
-use fabric::v1::{
-    ClusterOverview, FromNode, NodeAnswer, NodeSummary, OverviewRequest, ToNode, from_node,
-};
+use fabric::v1::{FromNode, NodeAnswer, NodeSummary, ToNode, from_node};
 use futures_util::future::OptionFuture;
 use node::problems::Problems;
 use node::shutdown::Drain;
@@ -305,16 +303,5 @@ impl reports_server::Reports for Reports {
             }
         });
         Ok(slot.respond(ReceiverStream::new(outgoing).map(Ok)))
-    }
-
-    async fn overview(
-        &self,
-        _: Request<OverviewRequest>,
-    ) -> Result<Response<ClusterOverview>, Status> {
-        let raft = &self.0.sources.raft;
-        raft.running()?;
-        let view = self.view(Survey::OVERVIEW).await;
-        let status = raft.status(false).await?;
-        Ok(Response::new(reports::overview(&view, &status)))
     }
 }

@@ -57,7 +57,7 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
             "issued keys never allow to delete; a deletion is one request"
         }
         (Route::Objects(_), M::Webhook) => "the webhook decides about publishing and playing",
-        (Route::Deletion | Route::Objects(_) | Route::Thumbnail | Route::ConsoleData, M::Quota) => {
+        (Route::Deletion | Route::Objects(_), M::Quota) => {
             "a quota counts streams that are published or played"
         }
         (
@@ -85,12 +85,6 @@ const fn not_applicable(route: Route, mechanism: Mechanism) -> Option<&'static s
     })
 }
 
-/// The console asks neither the webhook nor a script, so it shows their streams to nobody.
-const fn is_closed(route: Route, mechanism: Mechanism) -> bool {
-    matches!(route, Route::Thumbnail | Route::ConsoleData)
-        && matches!(mechanism, Mechanism::Webhook | Mechanism::Script)
-}
-
 /// Routes and protocols of an edge that are no row, and why.
 const NO_ROW: &[(&str, &str)] = &[
     (
@@ -98,10 +92,6 @@ const NO_ROW: &[(&str, &str)] = &[
         "pages and scripts are the same for everybody, and contain no data",
     ),
     ("&path", "the player libraries are public"),
-    (
-        "/selvage/origins/{name}/kill",
-        "only `selvage dev` has it, for its own page; see `http::sender`",
-    ),
     (
         "/selvage/pass/{pass}/{*path}",
         "only a pass opens it, and no other credential; see `crowds::status`",
@@ -213,13 +203,7 @@ impl Column {
     }
 
     fn allows(&self, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> Vec<Session> {
-        self.each(|_, route| match is_closed(route, self.mechanism) {
-            true => {
-                refuse(route, setup, edge, visitor);
-                Session::Requests
-            }
-            false => allow(route, setup, edge, visitor),
-        })
+        self.each(|_, route| allow(route, setup, edge, visitor))
     }
 
     fn refuses(&self, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) {
@@ -252,8 +236,6 @@ impl Column {
 fn allow(route: Route, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> Session {
     until_costly(&format!("{route:?} delivers"), PLAYER, || {
         let opened = route.open(setup, edge, visitor);
-        // The console shows nothing until the edge knows which applications have scripts.
-        let is_console = matches!(route, Route::ConsoleData | Route::Thumbnail);
         let early = [
             "status 404",
             "nothing can be played yet",
@@ -262,7 +244,7 @@ fn allow(route: Route, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> 
             "status 409",
             "being converted",
         ];
-        let is_early = |why: &str| early.iter().any(|it| why.contains(it)) || is_console;
+        let is_early = |why: &str| early.iter().any(|it| why.contains(it));
         opened
             .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))
             .ok()
@@ -552,9 +534,8 @@ fn guessing(column: &Column) {
                 )
                 .err()
         });
-        let is_console = matches!(route, Route::Thumbnail | Route::ConsoleData);
         assert!(
-            is_console || why.contains("too many wrong keys") || why.contains("reason 1402"),
+            why.contains("too many wrong keys") || why.contains("reason 1402"),
             "{route:?}: {why}"
         );
     });

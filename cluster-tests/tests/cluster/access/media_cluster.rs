@@ -149,12 +149,9 @@ impl MediaCluster {
             .body(key.to_string().as_bytes())
             .send(self.admin);
         issued.unwrap().into_success().unwrap();
-        let path = format!("/selvage/cluster?key={}", secret(name));
+        let path = format!("/selvage/status/live/a?key={}", secret(name));
         until("the edge knows the key", SOON, || {
-            http::get(edge.node.addr, &path)
-                .unwrap()
-                .1
-                .contains("live/a")
+            http::get(edge.node.addr, &path).unwrap().0 == 200
         });
     }
 
@@ -203,7 +200,7 @@ impl Edge {
 
     fn write(config: &Settings, folder: &std::path::Path, settings: &str) {
         let settings = settings.replace("FOLDER", folder.to_str().unwrap());
-        std::fs::write(config.args()[1], format!("http.console = true\n{settings}")).unwrap();
+        std::fs::write(config.args()[1], settings).unwrap();
     }
 }
 

@@ -38,12 +38,7 @@ fn shows_nothing(edge: SocketAddr, query: &str, statuses: &[u16]) {
         "/recordings/live/main/index.m3u8",
         "/recordings/live/main.mp4",
     ];
-    let pages = [
-        "/live/main",
-        "/recordings/live/main",
-        "/",
-        "/selvage/cluster",
-    ];
+    let pages = ["/live/main", "/recordings/live/main", "/"];
     // At the same time, because an edge without a majority lets each request wait.
     std::thread::scope(|scope| {
         for path in protected.into_iter().chain(pages) {
@@ -71,9 +66,7 @@ fn until_dismissed(viewer: &Viewer) {
 fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kills() {
     let host = ports::free(1)[0].ip();
     let mut site = Cluster::plan(3, 2)
-        .edge_keys(&format!(
-            "jobs.hosts = ['{host}', '*.youtube.com']\nhttp.console = true"
-        ))
+        .edge_keys(&format!("jobs.hosts = ['{host}', '*.youtube.com']"))
         .start();
     let turn = Cell::new(0);
     let next = || turn.replace(turn.get() + 1) % 2;

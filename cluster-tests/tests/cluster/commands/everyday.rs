@@ -443,3 +443,19 @@ mod timed {
         }
     }
 }
+
+#[test]
+fn a_signal_kills_the_origins_of_dev_in_turn_and_they_return() {
+    let args = "dev --origins 3 --rtmp-port 0 --rtmps-port 0 --http-port 0 --admin-port 0";
+    let mut dev = Process::selvage("dev", args.split(' '));
+    let says = |dev: &Process, text: &str| until(text, PLAYER, || dev.stderr().contains(text));
+    says(&dev, &format!("kill -USR1 {}", dev.id()));
+    for origin in ["origin-0", "origin-1"] {
+        dev.signal(rustix::process::Signal::USR1);
+        says(&dev, &format!("{origin} was killed"));
+    }
+    for origin in ["origin-0", "origin-1"] {
+        says(&dev, &format!("{origin} is back"));
+    }
+    assert!(!dev.stderr().contains("origin-2 was killed"));
+}

@@ -344,7 +344,7 @@ mod needs_system {
             await shoot("recording-page");
             await page.goto("http://{proxy}/tv/recordings/live/none/");
             await sees(page, "Nothing is recorded here");
-            for (const name of ["", "selvage/objects", "selvage/publish"]) {{
+            for (const name of ["", "selvage/publish"]) {{
                 await page.goto(`http://{proxy}/tv/${{name}}`);
             }}
             await page.goto("http://{proxy}/tv/selvage/admin#/streams/live%2Fa");

@@ -7,7 +7,7 @@ use selvage_cluster_tests::lab::camera::{Camera, State};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::process::Launch;
 use selvage_cluster_tests::lab::release::Release;
-use selvage_cluster_tests::lab::{Api, SOON, Viewer, http, ports, until, until_ok};
+use selvage_cluster_tests::lab::{Api, SOON, Viewer, http, ports, until};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
@@ -38,10 +38,8 @@ impl Mixed {
             "admin = {{ listen = '{any}', token_file = '{token}' }}\nfms_admin = {{ listen = '{any}', users_file = '{users}' }}"
         );
         let origin = write("origin.toml", &origin);
-        let edge = write("edge.toml", "http.console = true\nproblems.stall = '4s'");
-        // The page of an edge asks the lowest address first.
-        let mut addrs = ports::free(origins.len());
-        addrs.sort_by_key(ToString::to_string);
+        let edge = write("edge.toml", "problems.stall = '4s'");
+        let addrs = ports::free(origins.len());
         let origins = origins.iter().enumerate().map(|(number, launch)| {
             let node = Node::founding_as(launch, number, &addrs, &["--config", &origin]);
             let [addr, fms] = ["admin", "fms_admin"].map(|it| node.listener(it));
@@ -91,17 +89,6 @@ impl Mixed {
             api.until("/clients", |it| len(&it["clients"]) == 4);
             api.until("/node", |it| {
                 each(&it["edges"], "published") == json!([1, 1])
-            });
-        }
-        for edge in &self.edges {
-            until_ok(SOON, || {
-                let (_, text) = http::get(edge.addr, "/selvage/cluster").unwrap();
-                let page: Value = serde_json::from_str(&text).unwrap();
-                let is_whole = each(&page["origins"], "answers")
-                    == json!(vec![true; versions.len()])
-                    && each(&page["edges"], "published") == json!([1, 1])
-                    && each(&page["streams"], "viewers") == json!([2, 0]);
-                is_whole.then_some(()).ok_or(text)
             });
         }
     }

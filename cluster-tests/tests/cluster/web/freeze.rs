@@ -9,7 +9,16 @@ use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::tier::within;
 use selvage_cluster_tests::lab::{Cluster, PLAYER, SOON, until_some};
 
-use super::console::dev_at_localhost;
+/// The position of the origin that carries `live/a`.
+fn owner(cluster: &Cluster) -> usize {
+    until_some("an origin owns the stream", SOON, || {
+        cluster.origins.iter().position(|origin| {
+            let log = origin.process.stderr();
+            log.lines()
+                .any(|line| line.contains("granted") && line.contains("live/_definst_/a"))
+        })
+    })
+}
 
 /// `plays(page, seconds)` waits until a page has played that much more than it has received so far.
 const PLAYS: &str = r#"
@@ -32,9 +41,10 @@ mod needs_system {
 
     #[weight(graphical)]
     #[test]
-    fn a_player_goes_on_in_each_protocol_when_a_visitor_kills_its_origin() {
-        let (_dev, edges) = dev_at_localhost(Libraries::Installed);
-        let [one, other] = edges.map(|edge| edge.to_string());
+    fn a_player_goes_on_in_each_protocol_when_its_origin_is_killed() {
+        let config = Libraries::Installed.config("");
+        let mut cluster = Cluster::start_with(3, 2, &["--config", config.to_str().unwrap()]);
+        let [one, other] = [0, 1].map(|edge: usize| cluster.edges[edge].addr.to_string());
         let _publisher = publish(Fixture::H264, &format!("rtmp://{one}/live/a"));
         let script = r##"
             const players = await Promise.all(["flv", "ws", "hls"].map(async (protocol) => {
@@ -43,14 +53,9 @@ mod needs_system {
                 await page.evaluate(() => (document.querySelector("video").onemptied = () => (window.isInterrupted = true)));
                 return page;
             }));
-            const page = await open("http://ONE/");
-            const row = page.getByRole("row").filter({ hasText: /^origin-\d\s*(leads|follows)\s*1/ });
-            const origin = await row.getByRole("cell").first().innerText();
-            await page.getByRole("button", { name: `Kill ${origin}` }).press("Enter");
-            await sees(page, `${origin} was killed`);
-            await Promise.all(players.map((player) => plays(player, 2)));
-            // The origin returns.
-            await page.getByRole("button", { name: `Kill ${origin}`, disabled: false }).waitFor();
+            console.log("all play");
+            await told();
+            await Promise.all(players.map((player) => plays(player, 4)));
             if ((await Promise.all(players.map((player) => player.evaluate(() => window.isInterrupted)))).some(Boolean)) {
                 throw new Error("a player has begun again");
             }
@@ -59,12 +64,13 @@ mod needs_system {
             await players[0].getByLabel("Protocol").selectOption("LL-HLS");
             await plays(players[0], 0);
             console.log("done", new URL(players[0].url()).hash);"##;
-        let script = script.replace("ONE", &one).replace("OTHER", &other);
-        let said = browse(&[PLAYS, &script].concat())
-            .wait(PLAYER * 3)
-            .well("the pages")
-            .stdout;
-        assert_eq!(said.trim(), "done #hls");
+        let mut pages = browse(&[PLAYS, &script.replace("OTHER", &other)].concat());
+        until_said(&mut pages, "all play");
+        let owner = owner(&cluster);
+        cluster.origins[owner].process.kill();
+        pages.say("the origin is killed");
+        let said = pages.wait(PLAYER * 3).well("the pages").stdout;
+        assert_eq!(said, "all play\ndone #hls\n");
     }
 }
 
@@ -128,13 +134,7 @@ mod timed {
             .replace("OTHER", &spares[1].addr.to_string());
         let mut pages = browse(&[PLAYS, &script].concat());
         until_said(&mut pages, "all play");
-        let owner = until_some("an origin owns the stream", SOON, || {
-            cluster.origins.iter().position(|origin| {
-                let log = origin.process.stderr();
-                log.lines()
-                    .any(|line| line.contains("granted") && line.contains("live/_definst_/a"))
-            })
-        });
+        let owner = owner(&cluster);
         cluster.origins[owner].process.kill();
         pages.say("the origin is killed");
         until_said(&mut pages, "uses ws");

@@ -1,4 +1,4 @@
-//! A track that HLS and MP4 cannot carry is named in the log, the status, the console and the player page.
+//! A track that HLS and MP4 cannot carry is named in the log, the status and the player page.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -28,11 +28,9 @@ fn json_at(edge: SocketAddr, path: &str) -> Value {
 }
 
 #[test]
-fn the_log_the_status_and_the_console_name_the_track() {
-    let settings = Settings::new(
-        "http.console = true
-        access = { open = true, allow = [{ may = ['play'], key = 'k' }] }",
-    );
+fn the_log_and_the_status_name_the_track() {
+    let settings =
+        Settings::new("access = { open = true, allow = [{ may = ['play'], key = 'k' }] }");
     let any = ports::any();
     let admin = ["--admin", &any];
     let mut cluster = Cluster::start_configured(1, &admin, 2, &[admin, settings.args()].concat());
@@ -56,9 +54,6 @@ fn the_log_the_status_and_the_console_name_the_track() {
         json_at(far, "/live/a/tracks.json?key=k")["tracks"] == tracks
     });
     assert_eq!(http::get(far, "/live/a/tracks.json").unwrap().0, 403);
-    until("the console names the codec", SOON, || {
-        json_at(far, "/selvage/cluster?key=k")["streams"][0]["not_in_hls"] == json!(["G.711 A-law"])
-    });
     for node in [&mut cluster.edges[0], &mut cluster.origins[0]] {
         let rows = uncarried(node);
         assert_eq!(rows.as_array().map(Vec::len), Some(1), "{rows}");
@@ -100,7 +95,7 @@ mod needs_system {
     }
 
     fn pages_name_the_track(libraries: Libraries) {
-        let config = libraries.config("http.console = true");
+        let config = libraries.config("");
         let cluster = Cluster::start_with(1, 1, &["--config", config.to_str().unwrap()]);
         let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("media/g711-audio.flv");
         let url = cluster.url(0, "live", "a");
@@ -117,9 +112,7 @@ mod needs_system {
                 await sees(page, "The audio is missing: it is G.711 A-law");
                 await page.waitForFunction(() => document.querySelector("video").getVideoPlaybackQuality().totalVideoFrames > 5, null, { polling: 100 });
                 console.log(`${protocol} plays`);
-            }
-            await page.goto("http://EDGE/");
-            await sees(page, "not in HLS and MP4: G.711 A-law");"##;
+            }"##;
         let script = script.replace("EDGE", &cluster.edges[0].addr.to_string());
         let said = browse(&script).wait(PLAYER * 2).well("the pages").stdout;
         assert_eq!(said, "flv plays\nws plays\nhls plays\n");

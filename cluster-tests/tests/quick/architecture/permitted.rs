@@ -88,7 +88,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     ("edge-http", &[
         "access", "amf", "api", "audience", "chat", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress",
         "edge-observe", "edge-runtime", "edge-transport", "fabric", "flv", "jobs", "media", "model", "node",
-        "node-admin", "recording", "reports", "segment", "settings", "webrtc",
+        "node-admin", "recording", "segment", "settings", "webrtc",
     ]),
     ("edge-session", &[
         "access", "amf", "client", "edge-access", "edge-cluster", "edge-config", "edge-egress", "edge-http",

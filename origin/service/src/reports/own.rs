@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fabric::v1::{NodeActivity, NodeStatistics};
+use fabric::v1::NodeStatistics;
 use futures_util::stream::{self, BoxStream};
 use node::metrics::Metrics;
 use node::origins::Origin;
@@ -14,9 +14,6 @@ use tokio::sync::watch;
 use hub::Hub;
 use origin_apps::Apps;
 use origin_raft::{Leadership, RaftHandle};
-
-/// Streams in one report: as many as a person looks through, and some 100 KiB.
-const CARRIED_MAX: usize = 1000;
 
 /// How often the members are read while the leadership stays the same.
 const MEMBERS_EVERY: Duration = Duration::from_secs(1);
@@ -30,13 +27,6 @@ pub struct OwnParts {
 }
 
 impl Parts for OwnParts {
-    fn activity(&self) -> NodeActivity {
-        NodeActivity {
-            carried: self.hub.live(CARRIED_MAX),
-            ..NodeActivity::default()
-        }
-    }
-
     fn statistics(&self) -> Boxed<'_, NodeStatistics> {
         boxed(async move {
             NodeStatistics {

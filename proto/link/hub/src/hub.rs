@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use ledger::effect::StreamState;
 use messages::Arrival;
-use messages::v1::{self, refused::Reason};
+use messages::v1::refused::Reason;
 use model::trace::Passing;
 use model::{Epoch, LogIndex, Position, StreamKey};
 use parking_lot::Mutex;
@@ -173,30 +173,6 @@ impl Hub {
         }
         found.sort_by(|(one, _), (other, _)| one.cmp(other));
         found
-    }
-
-    /// Published streams that this origin carries, in the order of their names.
-    #[must_use]
-    pub fn live(&self, max: usize) -> Vec<v1::LiveStream> {
-        let live = |stream: Arc<SharedStream>| {
-            let locked = stream.lock();
-            let edge = locked.publisher()?.to_string();
-            let codecs = locked.tracks().iter().map(|track| track.codec);
-            Some(v1::LiveStream {
-                key: Some(stream.key().into()),
-                edge,
-                bytes: locked.stats().bytes,
-                codecs: codecs.map(|it| u32::from_be_bytes(it.0)).collect(),
-                viewers: 0,
-            })
-        };
-        // The map is not locked while the streams are.
-        let streams: Vec<_> = {
-            let streams = self.streams.lock();
-            let here = |key| streams.by_key.get(key).cloned();
-            streams.claims.keys().filter_map(here).collect()
-        };
-        streams.into_iter().filter_map(live).take(max).collect()
     }
 
     /// Memory of all backlogs, in bytes.

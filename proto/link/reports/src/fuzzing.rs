@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use messages::v1::{ClusterStatus, FromNode, Member, from_node};
+use messages::v1::{FromNode, from_node};
 use problems::{Identity, Lead, Node, Now, Settings};
 use prost::Message as _;
 
-use crate::{Membership, Roster, Survey, overview};
+use crate::{Membership, Roster, Survey};
 
 /// Reads length-delimited messages. A leader surveys the node before each one, and judges the result.
 ///
@@ -26,13 +26,6 @@ pub fn run(mut input: &[u8]) {
             Some(from_node::Body::Report(report)) => report.summary.clone().unwrap_or_default(),
             Some(from_node::Body::Answer(_)) | None => Default::default(),
         };
-        let status = ClusterStatus {
-            members: vec![Member {
-                name: summary.name.clone(),
-                ..Member::default()
-            }],
-            ..ClusterStatus::default()
-        };
         let id = *connection.get_or_insert_with(|| roster.open(summary));
         let began = now.uptime;
         roster.poll_survey(&Survey::NODES, began, now);
@@ -42,7 +35,6 @@ pub fn run(mut input: &[u8]) {
         node.observe(node.inspection(now), Some(&Lead::default()));
         let view = roster.view((&Survey::NODES, began), Membership::default(), &node, now);
         assert!(view.nodes.len() <= 2);
-        assert_eq!(overview(&view, &status).origins.len(), 1);
     }
     if let Some(id) = connection {
         roster.close(id, &mut node, now);

@@ -1,7 +1,7 @@
 //! What runs in the cluster, as one origin knows it from the reports of all nodes.
 //!
 //! ```text
-//!  node ══ NodeReport ══▶ Roster ──▶ View ──▶ API, problems, audience, FMS routes, the page of `selvage dev`
+//!  node ══ NodeReport ══▶ Roster ──▶ View ──▶ API, problems, audience, FMS routes
 //!       ◀══ requests ═══    │
 //!                           └──▶ problems::Node: problems, events, presence
 //! ```
@@ -27,14 +27,12 @@ mod backups;
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod health;
-mod overview;
 mod roster;
 mod survey;
 mod view;
 pub mod viewers;
 
 pub use self::backups::Backups;
-pub use self::overview::overview;
 pub use self::roster::{ConnectionId, Progress, REQUESTS_MAX, Roster};
 pub use self::survey::{ANSWER_TIMEOUT, Survey};
 pub use self::view::{Job, Membership, NodeView, Role, View};

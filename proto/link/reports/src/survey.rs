@@ -21,9 +21,6 @@ pub struct Survey {
     pub edges: Option<Duration>,
     /// The same for origins.
     pub origins: Option<Duration>,
-    /// An earlier answer counts if it was requested at most this long before the survey. Zero shows everything that happened
-    /// before the survey began.
-    pub max_age: Duration,
 }
 
 impl Survey {
@@ -32,7 +29,6 @@ impl Survey {
         section: Section::None,
         edges: None,
         origins: None,
-        max_age: Duration::ZERO,
     };
 
     /// The publishes and viewers of all edges.
@@ -46,13 +42,6 @@ impl Survey {
     pub const NODES: Self = Self {
         origins: Some(SHORT_TIMEOUT),
         ..Self::EDGES
-    };
-
-    /// The same for a public page, whose visitors must not multiply the requests.
-    pub const OVERVIEW: Self = Self {
-        edges: Some(SHORT_TIMEOUT),
-        max_age: Duration::from_secs(1),
-        ..Self::NODES
     };
 
     /// The statistics of all edges and origins.

@@ -63,7 +63,7 @@ pub use ending::Ending;
 pub use flow::Flow;
 pub use packager::{File, Packager, Problem};
 pub use parameter_sets::with_parameter_sets;
-pub use picture::{picture, picture_size};
+pub use picture::picture_size;
 pub use pictureless::lacks_picture;
 pub use playlist::{Latency, suffix};
 pub use popular::Popular;

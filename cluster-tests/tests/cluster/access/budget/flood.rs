@@ -89,8 +89,6 @@ fn row(route: Route, site: &CappedServer) -> Ask {
             let (kind, only) = [("v", ""), ("v", ".video"), ("a", "")][n / 768 % 3];
             format!("/live/{}/@{kind}{}{only}/low.m3u8", live(n), n / 3 % 256)
         }),
-        Route::Thumbnail => get(|n| format!("/selvage/pictures/live/{}?n={n}", live(n))),
-        Route::ConsoleData => get(|n| format!("/selvage/cluster?key={n}")),
         Route::ChannelTexts => get(|n| format!("/selvage/channel/live/{}?key={n}", live(n))),
         Route::Status => Ask::Http(
             "POST",

@@ -23,7 +23,6 @@ const SETTINGS: &str = "
 vod.folder = 'films'
 apps.folder = 'apps'
 record.streams = []
-http.console = true
 jobs.hosts = ['*']
 tls.self_signed = true
 [[access.allow]]

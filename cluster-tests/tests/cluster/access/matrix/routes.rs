@@ -48,8 +48,6 @@ pub(crate) enum Route {
     HlsSegment,
     HlsPart,
     HlsVariant,
-    Thumbnail,
-    ConsoleData,
     ChannelTexts,
     ChannelPoster,
     Status,
@@ -119,8 +117,6 @@ impl Route {
             Self::HlsSegment,
             Self::HlsPart,
             Self::HlsVariant,
-            Self::Thumbnail,
-            Self::ConsoleData,
             Self::ChannelTexts,
             Self::ChannelPoster,
             Self::Status,
@@ -160,8 +156,6 @@ impl Route {
             | Self::HlsSegment
             | Self::HlsPart
             | Self::HlsVariant => &["/{*path}"],
-            Self::Thumbnail => &["/selvage/pictures/{*path}"],
-            Self::ConsoleData => &["/selvage/cluster"],
             Self::ChannelTexts => &["/selvage/channel/{*path}"],
             Self::Status => &["/selvage/status/{*path}"],
             Self::ChatReading | Self::ChatWriting => &["/selvage/chat/{*path}"],
@@ -216,13 +210,6 @@ impl Route {
             Self::HlsSegment => fetch(&setup.newest("/live/a/live.m3u8")),
             Self::HlsPart => fetch(&setup.newest("/live/a/low.m3u8")),
             Self::HlsVariant => fetch("/live/a/@v0.video/low.m3u8"),
-            Self::Thumbnail => fetch("/selvage/pictures/live/a"),
-            Self::ConsoleData => get("/selvage/cluster").and_then(|json| {
-                let is_listed = String::from_utf8_lossy(&json).contains("live/a");
-                is_listed
-                    .then_some(Session::Requests)
-                    .ok_or(io::Error::other("not listed"))
-            }),
             Self::ChannelTexts => fetch("/selvage/channel/live/a"),
             Self::Status => fetch("/selvage/status/live/a"),
             Self::ChatReading => get("/selvage/chat/live/a").and_then(has_open_chat),
@@ -295,8 +282,6 @@ impl Route {
             | Self::HlsSegment
             | Self::HlsPart
             | Self::HlsVariant
-            | Self::Thumbnail
-            | Self::ConsoleData
             | Self::ChannelTexts
             | Self::ChannelPoster
             | Self::Status

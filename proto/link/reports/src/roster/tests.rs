@@ -133,24 +133,6 @@ fn surveys_share_the_next_request_and_never_an_answer_that_was_requested_before_
 }
 
 #[test]
-fn an_overview_reuses_the_answers_of_the_last_second() {
-    let mut origin = Origin::start();
-    origin.connect("edge-0");
-    let began = origin.pass(MS);
-    let [request] = origin
-        .poll(&Survey::EDGES, began)
-        .requests
-        .try_into()
-        .unwrap();
-    origin.answer(&request, 1);
-    let began = origin.pass(SECOND);
-    assert_eq!(origin.poll(&Survey::OVERVIEW, began).deadline, None);
-    assert_eq!(origin.mark(&Survey::OVERVIEW, began), Some(1));
-    let began = origin.pass(MS);
-    assert_eq!(origin.poll(&Survey::OVERVIEW, began).requests.len(), 1);
-}
-
-#[test]
 fn each_role_has_its_own_timeout() {
     let mut origin = Origin::start();
     origin.connect("edge-0");
