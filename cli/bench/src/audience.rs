@@ -31,6 +31,8 @@ pub(super) struct Players {
     _child: Child,
     input: ChildStdin,
     lines: Lines<BufReader<ChildStdout>>,
+    /// Slow servers need time to accept all players.
+    join_timeout: Duration,
 }
 
 impl Players {
@@ -62,6 +64,7 @@ impl Players {
                 _child: child,
                 input,
                 lines: BufReader::new(output).lines(),
+                join_timeout: Duration::from_secs(60 + u64::from(crowd.players / crowd.ramp) * 2),
             }),
             (None, _) | (_, None) => Err(wrap(std::io::ErrorKind::BrokenPipe.into())),
         }
@@ -72,6 +75,13 @@ impl Players {
             .write_all(format!("{line}\n").as_bytes())
             .await
             .map_err(|source| Failure::here("the players have ended", source))
+    }
+
+    /// Waits until all players have tried to join, and returns how many have succeeded.
+    pub(super) async fn joined(&mut self) -> Result<f64, Failure> {
+        let answer = self.answer("joined", self.join_timeout).await?;
+        let joined = answer.parse().ok().filter(|count| *count > 0.0);
+        joined.ok_or_else(|| Failure::Ended("no player could join".to_owned()))
     }
 
     /// What they have measured.

@@ -173,13 +173,7 @@ async fn watch(flags: &Flags, kind: &Kind, peer: &Peer, log: &Log) -> Result<Row
         streams: 1,
         ramp: flags.ramp,
     })?;
-    // Slow servers need time to accept all players.
-    let ramp = Duration::from_secs(30 + u64::from(flags.players / flags.ramp) * 2);
-    let joined = players.answer("joined", ramp).await?;
-    let joined: f64 = joined.parse().unwrap_or_default();
-    if joined == 0.0 {
-        return Err(Failure::Ended("no player could join".to_owned()));
-    }
+    let joined = players.joined().await?;
     sleep(SETTLE).await;
 
     let from = wall_micros();

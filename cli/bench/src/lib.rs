@@ -16,6 +16,7 @@ mod recordings;
 mod report;
 mod room;
 mod rtmfp;
+mod servers;
 mod so;
 mod stream;
 mod streams;

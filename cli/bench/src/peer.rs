@@ -150,13 +150,7 @@ impl Peer {
                 command.args(["--bits", &bits.to_string()]);
                 Self::announced(command, "rtmp").await
             }
-            Kind::Nginx => {
-                let program = Path::new("nginx");
-                Self::configured(program, nginx_config, |folder, file| {
-                    vec!["-p".into(), folder.into(), "-c".into(), file.into()]
-                })
-                .await
-            }
+            Kind::Nginx => Self::nginx(nginx_config).await,
             Kind::Mediamtx => {
                 let config = |port, _: &Path| mediamtx_config(port, "hls: no");
                 Self::configured(Path::new("mediamtx"), config, |_, file| vec![file.into()]).await
@@ -166,6 +160,13 @@ impl Peer {
                 Self::configured(program, config, |_, file| vec!["-c".into(), file.into()]).await
             }
         }
+    }
+
+    /// Starts nginx with the configuration for a port and a folder.
+    pub(super) async fn nginx(config: impl Fn(u16, &Path) -> String) -> Result<Self, Failure> {
+        let args =
+            |folder: &Path, file: &Path| vec!["-p".into(), folder.into(), "-c".into(), file.into()];
+        Self::configured(Path::new("nginx"), config, args).await
     }
 
     pub(super) async fn stop(mut self) {

@@ -1,23 +1,20 @@
 //! `selvage bench recorder`: what recording costs, beside the same streams without it, and beside nginx.
 
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::Path;
-use std::process::{ExitCode, Stdio};
+use std::process::ExitCode;
 use std::time::Duration;
 
-use tempfile::TempDir;
-use tokio::net::TcpStream;
-use tokio::process::{Child, Command};
+use tokio::process::Command;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::cores::{Cores, Pinning};
 use super::fanout::print;
 use super::peer::{Other, Peer, this_program};
-use super::processes::{folder, listening, serve, spawn};
+use super::processes::spawn;
 use super::report::middle;
+use super::servers::{Cluster, Servers};
 use super::{usage, wall_micros};
-use crate::processes;
 use cli_exit::{self as exit, Failure};
 
 /// Measure what recording costs.
@@ -68,15 +65,6 @@ struct Row {
     memory: Vec<f64>,
 }
 
-/// Processes of a server. They are killed on drop.
-struct Servers {
-    addr: SocketAddr,
-    pids: Vec<u32>,
-    _children: Vec<Child>,
-    _peer: Option<Peer>,
-    _folder: TempDir,
-}
-
 pub(crate) fn main(flags: &Flags) -> ExitCode {
     exit::run(LocalSet::new().run_until(run(flags)))
 }
@@ -125,27 +113,44 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
 async fn measure(flags: &Flags, cores: &Cores, row: &Row) -> Result<(f64, f64), Failure> {
     let start = async {
         match row.server {
-            Server::Selvage => Servers::ours(row.records).await,
+            Server::Selvage => {
+                let recorded =
+                    (row.records).then_some(("SELVAGE_RECORD__STREAMS", r#"["live/*"]"#));
+                let cluster = Cluster {
+                    has_one_edge: true,
+                    protocol: "rtmp",
+                    origin_variables: recorded.as_slice(),
+                    edge_variables: &[],
+                };
+                Servers::cluster(cluster).await
+            }
             Server::Single => Servers::single(row.records).await,
-            Server::Nginx => Servers::nginx(row.records).await,
+            Server::Nginx => {
+                let config = |port, folder: &Path| nginx_config(port, folder, row.records);
+                Peer::nginx(config).await.map(Servers::one)
+            }
         }
     };
     let servers = cores.start_server(start).await?;
-    let before: u64 = servers.of(usage::resident)?.into_iter().sum();
+    let before = servers.resident()?;
     let mut publishers = Command::new(this_program()?);
     publishers
-        .args(["bench", "publishers", "--addr", &servers.addr.to_string()])
+        .args([
+            "bench",
+            "publishers",
+            "--addr",
+            &servers.publish.to_string(),
+        ])
         .args(["--streams", &flags.streams.to_string()])
         .args(["--bits", &flags.bitrate.to_string()]);
     let _publishers = spawn(publishers)?;
     sleep(PARTS).await;
-    let cpu = || Ok::<Duration, Failure>(servers.of(usage::cpu)?.into_iter().sum());
+    let cpu = || Ok::<Duration, Failure>(servers.each(usage::cpu)?.into_iter().sum());
     let (from, spent) = (wall_micros(), cpu()?);
     let mut memory = Vec::new();
     for _ in 0..flags.seconds {
         sleep(Duration::from_secs(1)).await;
-        let resident: u64 = servers.of(usage::resident)?.into_iter().sum();
-        memory.push(resident.saturating_sub(before) as f64);
+        memory.push(servers.resident()?.saturating_sub(before) as f64);
     }
     let spent = cpu()?.saturating_sub(spent).as_secs_f64();
     let seconds = (wall_micros() - from) as f64 / 1e6;
@@ -154,68 +159,7 @@ async fn measure(flags: &Flags, cores: &Cores, row: &Row) -> Result<(f64, f64), 
     Ok((spent / gigabytes, memory))
 }
 
-impl Servers {
-    async fn ours(records: bool) -> Result<Self, Failure> {
-        let folder = folder()?;
-        let recorded = records.then_some(("SELVAGE_RECORD__STREAMS", r#"["live/*"]"#));
-        let (origin, link) = processes::origin(folder.path(), recorded.as_slice()).await?;
-        let (edge, addr) = processes::edge("edge-0", link, "rtmp", &[]).await?;
-        Ok(Self {
-            addr,
-            pids: [&origin, &edge].into_iter().filter_map(Child::id).collect(),
-            _children: vec![origin, edge],
-            _peer: None,
-            _folder: folder,
-        })
-    }
-
-    async fn single(records: bool) -> Result<Self, Failure> {
-        let folder = folder()?;
-        let mut serve = serve(folder.path(), records)?;
-        Ok(Self {
-            addr: listening(&mut serve, "rtmp").await?,
-            pids: serve.id().into_iter().collect(),
-            _children: vec![serve],
-            _peer: None,
-            _folder: folder,
-        })
-    }
-
-    async fn nginx(records: bool) -> Result<Self, Failure> {
-        let folder = folder()?;
-        let free = TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
-        let addr = free.and_then(|listener| listener.local_addr());
-        let addr = addr.map_err(|source| Failure::here("there is no free port", source))?;
-        let file = folder.path().join("server.conf");
-        std::fs::write(&file, nginx_config(addr, folder.path(), records))
-            .map_err(|source| Failure::here("cannot write a configuration", source))?;
-        let mut nginx = Command::new("nginx");
-        nginx.arg("-p").arg(folder.path()).arg("-c").arg(&file);
-        nginx.stdin(Stdio::null());
-        let peer = Peer::with_address(nginx, addr)?;
-        let listens = async {
-            while TcpStream::connect(addr).await.is_err() {
-                sleep(Duration::from_millis(50)).await;
-            }
-        };
-        let listens = tokio::time::timeout(Duration::from_secs(15), listens).await;
-        listens.map_err(|late| Failure::here("nginx does not listen", late.into()))?;
-        Ok(Self {
-            addr,
-            pids: vec![peer.pid],
-            _children: Vec::new(),
-            _peer: Some(peer),
-            _folder: folder,
-        })
-    }
-
-    fn of<T>(&self, what: fn(u32) -> Option<T>) -> Result<Vec<T>, Failure> {
-        let all: Option<Vec<T>> = self.pids.iter().map(|pid| what(*pid)).collect();
-        all.ok_or_else(|| Failure::Ended("a server has ended".to_owned()))
-    }
-}
-
-fn nginx_config(addr: SocketAddr, folder: &Path, records: bool) -> String {
+fn nginx_config(port: u16, folder: &Path, records: bool) -> String {
     let folder = folder.display();
     let record = match records {
         true => format!("record all; record_path {folder}; record_unique on;"),
@@ -229,7 +173,7 @@ user root;
 pid {folder}/nginx.pid;
 error_log {folder}/error.log error;
 events {{ worker_connections 4096; }}
-rtmp {{ server {{ listen {addr}; application live {{ live on; {record} }} }} }}
+rtmp {{ server {{ listen 127.0.0.1:{port}; application live {{ live on; {record} }} }} }}
 "
     )
 }

@@ -292,12 +292,7 @@ async fn crowd(
         Some(seconds) => Players::start_recorded(&crowd, seconds)?,
         None => Players::start(&crowd)?,
     };
-    let patience = Duration::from_secs(60 + u64::from(flags.players / flags.ramp) * 2);
-    let joined = players.answer("joined", patience).await?;
-    let joined: f64 = joined.parse().unwrap_or_default();
-    if joined == 0.0 {
-        return Err(Failure::Ended("no player could join".to_owned()));
-    }
+    let joined = players.joined().await?;
     sleep(SETTLE).await;
     let from = wall_micros();
     let to = from + flags.seconds * 1_000_000;

@@ -3,7 +3,6 @@
 mod client;
 pub(super) mod clients;
 pub(super) mod floor;
-mod servers;
 mod socket;
 
 use std::cell::{Cell, RefCell};
@@ -21,10 +20,10 @@ use tokio::task::{JoinSet, LocalSet};
 use tokio::time::sleep;
 
 use self::client::{Client, Purpose, SharedState};
-use self::servers::Servers;
 use self::socket::Socket;
 use super::peer::{Peer, this_program};
 use super::report::Spread;
+use super::servers::{Cluster, Servers};
 use super::stream::Synthetic;
 use super::{SETTLE, usage, wall_micros};
 use cli_exit::{self as exit, Failure};
@@ -210,7 +209,15 @@ fn take_median(rounds: &mut [Vec<Row>]) -> Option<Row> {
 
 async fn measure(flags: &Flags, kind: Kind<'_>, secure: bool) -> Result<Row, Failure> {
     let servers = match kind {
-        Kind::Edge => Servers::cluster(flags.shards).await?,
+        Kind::Edge => {
+            let cluster = Cluster {
+                has_one_edge: false,
+                protocol: "rtmfp",
+                origin_variables: &[],
+                edge_variables: &[("SELVAGE_SHARDS", &flags.shards.to_string())],
+            };
+            Servers::cluster(cluster).await?
+        }
         Kind::Floor | Kind::Selvage | Kind::TcServer(_) => Servers::one(start(flags, kind).await?),
     };
     let distance = Duration::from_millis(flags.distance);
@@ -233,7 +240,8 @@ async fn measure(flags: &Flags, kind: Kind<'_>, secure: bool) -> Result<Row, Fai
             }
         });
     }
-    let row = window(flags, servers.pid, &shared, 1.0, (kind.name(), secure)).await?;
+    let serving_players = servers.parts.last().map_or(0, |part| part.pid);
+    let row = window(flags, serving_players, &shared, 1.0, (kind.name(), secure)).await?;
     if let Some(why) = failed.take() {
         return Err(Failure::Ended(format!("{}: {why}", kind.name())));
     }

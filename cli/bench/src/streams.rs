@@ -1,7 +1,6 @@
 //! `selvage bench streams`: many streams with few players each, as rooms, cameras and classes have.
 
 pub(super) mod publishers;
-mod servers;
 
 use std::path::PathBuf;
 use std::process::{ExitCode, Stdio};
@@ -12,12 +11,12 @@ use tokio::process::{Child, Command};
 use tokio::task::LocalSet;
 use tokio::time::{Instant, interval_at, sleep, timeout};
 
-use self::servers::{Part, Server, Servers};
 use super::audience::{Crowd, Players};
 use super::cores::{Cores, Pinning};
 use super::fanout::print;
-use super::peer::{Kind, Other, this_program};
+use super::peer::{Kind, Other, Peer, this_program};
 use super::report::{Spread, middle};
+use super::servers::{Cluster, Servers};
 use super::stream::Tracks;
 use super::{SETTLE, TAIL, WARM_UP, usage, wall_micros};
 use cli_exit::{self as exit, Failure};
@@ -105,6 +104,62 @@ struct Row {
     samples: Vec<Sample>,
 }
 
+/// A server to measure.
+#[derive(Clone, Debug)]
+enum Server {
+    /// An origin and one or two edges, with this `play.coalesce` and `publish.coalesce`, or the defaults.
+    Cluster {
+        has_one_edge: bool,
+        coalesce: Option<String>,
+        publish_coalesce: Option<String>,
+    },
+    /// `selvage serve`, without recordings.
+    Single,
+    /// A bare relay in one thread.
+    Floor,
+    /// Another server.
+    Peer(Kind),
+}
+
+impl Server {
+    fn name(&self) -> &'static str {
+        match self {
+            Self::Cluster { .. } => "selvage",
+            Self::Floor => "floor",
+            Self::Single => "selvage-1",
+            Self::Peer(kind) => kind.name(),
+        }
+    }
+
+    async fn start(&self, bits: u64) -> Result<Servers, Failure> {
+        match self {
+            Self::Cluster {
+                has_one_edge,
+                coalesce,
+                publish_coalesce,
+            } => {
+                let play = (coalesce.as_deref()).map(|time| ("SELVAGE_PLAY__COALESCE", time));
+                let publish =
+                    (publish_coalesce.as_deref()).map(|time| ("SELVAGE_PUBLISH__COALESCE", time));
+                let cluster = Cluster {
+                    has_one_edge: *has_one_edge,
+                    protocol: "rtmp",
+                    origin_variables: &[],
+                    edge_variables: &Vec::from_iter(play.into_iter().chain(publish)),
+                };
+                Servers::cluster(cluster).await
+            }
+            Self::Single => Servers::single(false).await,
+            Self::Floor => {
+                let mut command = Command::new(this_program()?);
+                command.args(["bench", "streams-floor"]);
+                Peer::announced(command, "rtmp").await.map(Servers::one)
+            }
+            Self::Peer(kind) => Peer::start(kind, bits).await.map(Servers::one),
+        }
+    }
+}
+
 pub(crate) fn main(flags: &Flags) -> ExitCode {
     exit::run(LocalSet::new().run_until(run(flags)))
 }
@@ -174,9 +229,7 @@ async fn measure(
     cores: &Cores,
     server: &Server,
 ) -> Result<(Vec<&'static str>, Sample), Failure> {
-    let servers = cores
-        .start_server(Servers::start(server, flags.bitrate))
-        .await?;
+    let servers = cores.start_server(server.start(flags.bitrate)).await?;
     let _publishers = publish(flags, &servers).await?;
     sleep(WARM_UP).await;
     let count = flags.streams.saturating_mul(flags.players);
@@ -186,15 +239,7 @@ async fn measure(
         streams: flags.streams,
         ramp: flags.ramp,
     })?;
-    let patience = Duration::from_secs(30 + u64::from(count / flags.ramp) * 2);
-    let joined: f64 = players
-        .answer("joined", patience)
-        .await?
-        .parse()
-        .unwrap_or_default();
-    if joined == 0.0 {
-        return Err(Failure::Ended("no player could join".to_owned()));
-    }
+    let joined = players.joined().await?;
     sleep(match server {
         Server::Cluster { .. } | Server::Single => FILLED,
         Server::Floor | Server::Peer(_) => SETTLE,
@@ -204,7 +249,7 @@ async fn measure(
     let from = wall_micros();
     let to = from + flags.seconds * 1_000_000;
     players.tell(&format!("window {from} {to}")).await?;
-    let before = servers.cpu()?;
+    let before = servers.each(usage::cpu)?;
     let mut ticks = interval_at(Instant::now() + MEMORY_EVERY, MEMORY_EVERY);
     let mut memory = Vec::new();
     for _ in 0..Duration::from_secs(flags.seconds).as_millis() / MEMORY_EVERY.as_millis() {
@@ -212,7 +257,7 @@ async fn measure(
         memory.push(servers.resident()? as f64);
     }
     let minutes = (wall_micros() - from) as f64 / 60e6;
-    let after = servers.cpu()?;
+    let after = servers.each(usage::cpu)?;
     sleep(TAIL).await;
     let report = players.report().await?;
     let spent = before.iter().zip(&after);
@@ -227,7 +272,7 @@ async fn measure(
         latency: report.spread("latency"),
         lost: (lost > 0.0).then(|| format!("{lost:.0} players were lost: {}", report.rest("why"))),
     };
-    Ok((servers.parts.iter().map(Part::name).collect(), sample))
+    Ok((servers.parts.iter().map(|part| part.name).collect(), sample))
 }
 
 /// Starts the process of the publishers, and waits until all of them publish.
