@@ -3,7 +3,6 @@
 mod edges;
 mod snapshot;
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -222,31 +221,6 @@ impl Ledger {
     #[must_use]
     pub fn stream(&self, key: &StreamKey) -> StreamState {
         self.claims.state(key)
-    }
-
-    /// The effects with the state of a stream under every cut of its path, see [`Claims::state`].
-    pub(crate) fn for_all_cuts<'a>(&self, applied: &'a Applied) -> Cow<'a, Applied> {
-        let cuts = |effect: &Effect| {
-            let Effect::Claim(effect) = effect else {
-                return None;
-            };
-            self.claims.for_all_cuts(effect)
-        };
-        if applied.effects.iter().all(|effect| cuts(effect).is_none()) {
-            return Cow::Borrowed(applied);
-        }
-        let mut effects = Vec::new();
-        for effect in &applied.effects {
-            match cuts(effect) {
-                Some(all) => effects.extend(all.into_iter().map(Effect::from)),
-                None => effects.push(effect.clone()),
-            }
-        }
-        Cow::Owned(Applied {
-            index: applied.index,
-            trace: applied.trace.clone(),
-            effects,
-        })
     }
 
     /// The streams that are published and those whose last publish is remembered, in order.

@@ -242,8 +242,6 @@ impl Watchers {
 
     /// An entry was applied. Call this right after [`Ledger::apply`].
     pub fn handle_applied(&mut self, ledger: &Ledger, applied: &Applied) {
-        // Followers may know the stream by another cut of its path.
-        let applied = &*ledger.for_all_cuts(applied);
         if !applied.effects.is_empty() {
             self.recent.push(applied);
         }

@@ -102,21 +102,6 @@ impl Claims {
             .unwrap_or_default()
     }
 
-    /// The effects for all that follow the stream, since they may know it by another cut of its
-    /// path; `None` if its path has one cut only, or if no state changed.
-    pub(crate) fn for_all_cuts(&self, effect: &Effect) -> Option<Vec<Effect>> {
-        let Effect::Stream { key, .. } = effect else {
-            return None;
-        };
-        key.cuts().nth(1)?;
-        let state = self.state(key);
-        let of = |key| Effect::Stream {
-            key,
-            state: state.clone(),
-        };
-        Some(key.cuts().map(of).collect())
-    }
-
     /// A publisher claims the name.
     pub(crate) fn claim(
         &mut self,
@@ -503,16 +488,6 @@ mod tests {
         assert_eq!(claims.state(&of("_definst_", "a")), StreamState::default());
         // Origins that know of one form only have the same entries.
         assert_eq!(claims.all().len(), 2);
-        // Followers of either key get the newest publish, whichever key changed.
-        let state = |key: &StreamKey, state| Effect::Stream {
-            key: key.clone(),
-            state,
-        };
-        let newest = |key| state(key, claims.state(&new));
-        assert_eq!(
-            claims.for_all_cuts(&state(&old, StreamState::default())),
-            Some(vec![newest(&old), newest(&new)])
-        );
     }
 
     #[test]
