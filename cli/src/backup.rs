@@ -9,6 +9,7 @@ pub(crate) mod location;
 mod media;
 mod output;
 mod page;
+pub(crate) mod seal;
 mod source;
 pub(crate) mod stored;
 
@@ -21,6 +22,7 @@ use api::input::StateQuery;
 use api::response::Snapshot;
 use api::routes::{GetState, TakeSnapshot};
 use archive::{Base, Id, Manifest, Name, Omissions};
+use node::config::Secret;
 use serde_json::{Value, json};
 
 use self::extents::Extents;
@@ -54,7 +56,7 @@ pub(crate) struct Flags {
 }
 
 const HELP: &str = "\
-The archive contains secrets, among them the admin token. A bucket is reached with the AWS_ variables.
+Everything but the media is encrypted with the admin token, so keep that token: a restore needs it. A bucket is reached with the AWS_ variables.
 If media or a file is missing, or an origin does not answer, the archive has all the rest, and the exit code is 1.
 The backup has every change and every frame that was stored before the command began, but no events and no logs of scripts.
 A failed backup leaves no archive. In a bucket, add a lifecycle rule for incomplete multipart uploads.
@@ -63,6 +65,8 @@ An archive in a bucket has at most 1.7 TB.";
 /// What a backup has found so far.
 #[derive(Default)]
 struct Report {
+    /// The secret that seals the backup of a node without an admin token.
+    new_token: Option<Secret>,
     recordings: u64,
     segments: u64,
     /// Segments that an earlier archive has.
@@ -97,6 +101,13 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         to => (None, to),
     };
     let source = Source::connect(&flags.admin).await?;
+    let (token, new_token) = match flags.admin.accepted_token() {
+        Some(token) => (token.clone(), None),
+        None => {
+            let token = Secret::new(node::admin::new_key().map_err(Failure::Unhealthy)?);
+            (token.clone(), Some(token))
+        }
+    };
     let id = Id(RandomState::new().hash_one(()));
     let mut interrupted = std::pin::pin!(async {
         let failed = exit::interrupted().await.err();
@@ -106,12 +117,15 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let output = tokio::select! {
         biased;
         failure = &mut interrupted => return Err(failure),
-        output = Output::create(to.as_ref(), id) => output?,
+        output = Output::create(to.as_ref(), id, &token) => output?,
     };
     let mut run = Run {
         source,
         output,
-        report: Report::default(),
+        report: Report {
+            new_token,
+            ..Report::default()
+        },
     };
     let written = tokio::select! {
         written = run.write(flags, folder.as_ref()) => written,
@@ -165,11 +179,6 @@ impl Run<'_> {
             media.complete(self).await?;
         }
         files::copy(self, &snapshot.origins).await?;
-        if let Some(token) = flags.admin.accepted_token() {
-            self.output
-                .add(Name::Token, token.expose().as_bytes())
-                .await?;
-        }
         let mut manifest = Manifest {
             version: text(&snapshot.version),
             time,
@@ -265,8 +274,10 @@ impl Report {
     /// As JSON, and for people.
     fn show(&self, name: &str, manifest: &Manifest, bytes: u64) -> (Value, String) {
         let bases: Vec<_> = manifest.bases.iter().map(|it| &it.name).collect();
+        let new_token = self.new_token.as_ref().map(Secret::expose);
         let answer = json!({
             "backup": name,
+            "new_token": new_token,
             "bytes": bytes,
             "time": manifest.time,
             "media": manifest.has_media,
@@ -288,6 +299,12 @@ impl Report {
             false => "without media".to_owned(),
         };
         let mut lines = format!("wrote {name}: {:.1} MB, {media}\n", bytes as f64 / 1e6);
+        let keep = new_token.map_or("the admin token".to_owned(), |token| {
+            format!("the token {token}")
+        });
+        lines += &format!(
+            "keep: {keep}, on another disk. Without it, this backup cannot be restored.\n"
+        );
         lines += &labelled("needs", bases);
         lines += &labelled("warning", &self.warnings);
         lines += &labelled("missing", &manifest.missing.first);

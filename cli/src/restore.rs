@@ -7,21 +7,21 @@ mod folders;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use archive::{Item, Name, Omissions};
+use archive::{Item, Name, Omissions, Seal};
 use bytes::Bytes;
 use indicatif::{HumanBytes, ProgressBar};
+use node::config::Secret;
 use origin::backup::State;
 use serde_json::json;
 
 use self::folders::Folders;
 use crate::backup::labelled;
+use crate::backup::seal::Key;
 use crate::backup::stored::{self, Bases, Stored};
 use crate::columns::{optional, text};
+use crate::operate::{self, Setting};
+use crate::serve::{DATA, TOKEN};
 use cli_exit::{self as exit, Failure};
-
-/// The names of segments say only who could watch them when they were recorded.
-const REOPENED: &str = "broadcasts that were public when they were recorded are public again if they were hidden, \
-    made private, trimmed or deleted after this backup: check `selvage broadcast list` and `selvage channel list`";
 
 /// Make the data folder of a server, or of the first origin of a new cluster, from a backup.
 #[derive(Clone, Debug, clap::Args)]
@@ -30,7 +30,7 @@ pub(crate) struct Flags {
     /// A file or s3://BUCKET/KEY. A folder or s3://BUCKET/PREFIX/ stands for its newest backup.
     from: String,
     /// The data folder for selvage serve.
-    #[arg(long, value_name = "DIR", default_value = crate::serve::DATA)]
+    #[arg(long, value_name = "DIR", default_value = DATA)]
     data: PathBuf,
     /// Make the data folder of an origin instead. Other origins join it with empty folders.
     #[arg(long, value_name = "DIR", conflicts_with = "data")]
@@ -38,6 +38,16 @@ pub(crate) struct Flags {
     /// The folder for recordings, if record.folder is set.
     #[arg(long, value_name = "DIR", conflicts_with = "no_media")]
     recordings: Option<PathBuf>,
+    /// File with the admin token that the server had when the backup was made [default: admin.token in the folder of --data, or
+    /// the token of a node on this machine].
+    #[arg(
+        long,
+        value_name = "FILE",
+        env = "SELVAGE_ADMIN__TOKEN_FILE",
+        hide_env_values = true,
+        value_parser = operate::optional::<String>
+    )]
+    token_file: Option<Setting<String>>,
     /// An earlier backup that this one needs, if it has another name or folder; may be repeated.
     #[arg(long, value_name = "BACKUP")]
     base: Vec<String>,
@@ -58,7 +68,7 @@ pub(crate) struct Flags {
 const HELP: &str = "\
 No server needs to run. No data is replaced: the folder must be new or empty.
 A bucket is reached with the AWS_ variables.
-Restored restreams are paused until `selvage push start`. Sources, qualities and the restreams of a configuration file are not paused.
+The restored server admits only operators until `selvage open`. Its restreams then stay paused until `selvage push start`.
 A backup of one server can become a cluster, and the reverse.
 Recordings that are newer than the backup are kept if the bucket or the folder `recordings` still has them.";
 
@@ -72,6 +82,9 @@ struct Run<'a> {
     /// `None` if the backup is only verified.
     folders: Option<Folders>,
     state: Vec<Bytes>,
+    /// `None` if the backup is not sealed.
+    key: Option<Key>,
+    /// The admin token for the restored server.
     token: Option<Bytes>,
     segments: u64,
     files: u64,
@@ -95,6 +108,12 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
 
 async fn run(flags: &Flags) -> Result<(), Failure> {
     let backup = Stored::find(&flags.from).await?;
+    let unsealed = backup
+        .manifest
+        .seal
+        .as_ref()
+        .map(|seal| unseal(flags, &backup, seal));
+    let (key, token) = unsealed.transpose()?.unzip();
     let bases = match flags.no_media {
         true => Bases::default(),
         false => Bases::find(&backup, &flags.base).await?,
@@ -126,7 +145,8 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
         bases,
         folders,
         state: Vec::new(),
-        token: None,
+        key,
+        token: token.map(|token| token.expose().to_owned().into()),
         segments: 0,
         files: 0,
         broken_file: None,
@@ -144,6 +164,31 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     }
     progress.finish_and_clear();
     run.finish()
+}
+
+/// Finds the token that has sealed a backup.
+fn unseal(flags: &Flags, backup: &Stored, seal: &Seal) -> Result<(Key, Secret), Failure> {
+    let given = operate::path_of("--token-file", flags.token_file.as_ref());
+    let tokens = match given.map_err(Failure::Usage)? {
+        Some(path) => {
+            let token = node::admin::token(&path);
+            vec![token.map_err(|why| Failure::Usage(node::process::chain(&why)))?]
+        }
+        None => {
+            let folders = [DATA, "/etc/selvage", "/var/lib/selvage"].map(Path::new);
+            let folders = std::iter::once(flags.data.as_path()).chain(folders);
+            let read = |folder: &Path| node::admin::token(&folder.join(TOKEN)).ok();
+            folders.filter_map(read).collect()
+        }
+    };
+    let mut tokens = tokens.into_iter();
+    let found = tokens.find_map(|token| Some((Key::of(seal, &token)?, token)));
+    found.ok_or_else(|| {
+        let date = stored::date(backup.manifest.time);
+        backup.location.unusable(format!(
+            "it is encrypted with the admin token that the server had at {date}: give --token-file a file with that token"
+        ))
+    })
 }
 
 impl Run<'_> {
@@ -191,11 +236,22 @@ impl Run<'_> {
         Ok(())
     }
 
-    async fn content(&self, Item { extent, .. }: &Item) -> Result<Bytes, Failure> {
+    async fn content(&self, Item { name, extent }: &Item) -> Result<Bytes, Failure> {
         let own = Some(self.backup).filter(|it| it.manifest.id == extent.archive);
         let archive = own.or_else(|| self.bases.found.get(&extent.archive));
         let absent = || self.backup.location.unusable("it is in an earlier backup");
-        archive.ok_or_else(absent)?.content(extent).await
+        let content = archive.ok_or_else(absent)?.content(extent).await?;
+        let Some(key) = self.key.as_ref().filter(|_| name.is_secret()) else {
+            return Ok(content);
+        };
+        let changed = || {
+            self.backup
+                .location
+                .unusable("an encrypted entry was changed")
+        };
+        key.open(name, &content)
+            .map(Bytes::from)
+            .ok_or_else(changed)
     }
 
     /// With `--partial`, notes what cannot be read instead of failing.
@@ -238,7 +294,6 @@ impl Run<'_> {
             .map(|it| it.data().display().to_string());
         if let Some(folders) = self.folders {
             warnings.extend(folders.commit(state, self.token.as_deref())?);
-            warnings.push(REOPENED.to_owned());
         }
         let has_media = manifest.has_media && !self.flags.no_media;
         let answer = json!({
@@ -260,7 +315,7 @@ impl Run<'_> {
         let what = format!("{location} of {}, {media}", stored::date(manifest.time));
         let mut lines = match data {
             Some(data) => format!(
-                "restored {what}, to {data}\nIts pushes are paused until `selvage push start`.\n"
+                "restored {what}, to {data}\nStart the server with its configuration file. It admits only operators until you run `selvage open`.\n"
             ),
             None => format!("verified {what}\n"),
         };

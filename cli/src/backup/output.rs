@@ -4,13 +4,15 @@ use std::fs::{self, File};
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
-use archive::{Extent, Id, Item, Manifest, Name, Writer};
+use archive::{Extent, Id, Item, Manifest, Name, Seal, Writer};
 use bytes::BytesMut;
 use indicatif::{HumanBytes, ProgressBar};
+use node::config::Secret;
 use object_store::{MultipartUpload, ObjectStoreExt as _};
 use tempfile::NamedTempFile;
 
 use super::location::Location;
+use super::seal::Key;
 use cli_exit::Failure;
 
 /// How the name of a file begins while it is written.
@@ -20,6 +22,8 @@ const UNFINISHED: &str = ".selvage-unfinished-";
 pub(super) struct Output {
     id: Id,
     writer: Writer,
+    key: Key,
+    seal: Seal,
     sink: Sink,
     /// For messages.
     location: Location,
@@ -40,8 +44,12 @@ struct Upload {
 }
 
 impl Output {
-    /// `None` is standard output.
-    pub(super) async fn create(to: Option<&Location>, id: Id) -> Result<Self, Failure> {
+    /// `None` is standard output. A restore will need `token`.
+    pub(super) async fn create(
+        to: Option<&Location>,
+        id: Id,
+        token: &Secret,
+    ) -> Result<Self, Failure> {
         if let Some(location) = to {
             check_free(location).await?;
         }
@@ -49,6 +57,7 @@ impl Output {
         let location = location.unwrap_or_else(|| Location::File("standard output".into()));
         let writer = Writer::new(id, node::clock::since_1970().as_secs());
         let writer = writer.map_err(|source| location.failed(source))?;
+        let (key, seal) = Key::new(token).map_err(|source| location.failed(source))?;
         let sink = match to {
             Some(Location::File(path)) => {
                 let file = create_beside(path).map_err(|source| location.failed(source))?;
@@ -72,6 +81,8 @@ impl Output {
         let mut this = Self {
             id,
             writer,
+            key,
+            seal,
             sink,
             location,
             progress: ProgressBar::new_spinner(),
@@ -85,8 +96,12 @@ impl Output {
         self.id
     }
 
-    /// See [`Writer::append`].
+    /// See [`Writer::append`]. A secret entry is sealed.
     pub(super) async fn append(&mut self, name: &Name, content: &[u8]) -> Result<Extent, Failure> {
+        let sealed = name.is_secret().then(|| self.key.seal(name, content));
+        let sealed = sealed.transpose();
+        let sealed = sealed.map_err(|source| self.location.failed(source))?;
+        let content = sealed.as_deref().unwrap_or(content);
         self.write(|writer| writer.append(name, content)).await
     }
 
@@ -103,6 +118,7 @@ impl Output {
 
     /// See [`Writer::finish`].
     pub(super) async fn finish(&mut self, manifest: &mut Manifest) -> Result<(), Failure> {
+        manifest.seal = Some(self.seal.clone());
         self.write(|writer| writer.finish(manifest)).await
     }
 

@@ -3,7 +3,7 @@
 //! | entry | content |
 //! |---|---|
 //! | `selvage-backup` | the number of the format; always first |
-//! | `recordings/…`, `state/N`, `files/N/…`, `admin.token` | the data; see [`Name`] |
+//! | `recordings/…`, `state/N`, `files/N/…` | the data; see [`Name`] and [`Seal`] |
 //! | `index/N` | a line for each [`Item`] of the backup |
 //! | `manifest.json` | the [`Manifest`], with the extents of the index |
 //! | `end` | the extent of the manifest; always last |
@@ -33,7 +33,7 @@ pub use self::name::Name;
 pub use self::write::Writer;
 
 /// The format that this release writes, and the newest one that it reads.
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
 
 /// Bytes of an entry with its headers. The largest is a recording segment.
 pub const ENTRY_BYTES_MAX: u64 = recording::limits::FILE_BYTES_MAX + (1 << 20);
@@ -82,8 +82,22 @@ pub struct Manifest {
     /// The origins that did not answer. The backup may lack what only they have.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub silent: BTreeSet<String>,
+    /// `None` in format 1, which has all entries in clear.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub seal: Option<Seal>,
     /// The parts of the index. [`Writer::finish`] sets them.
     pub index: Vec<Extent>,
+}
+
+/// How the key for the [secret](Name::is_secret) entries is made from the admin token. Texts are hexadecimal.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seal {
+    /// The salt of PBKDF2.
+    pub salt: String,
+    /// The rounds of PBKDF2.
+    pub rounds: u32,
+    /// An empty entry without a name, sealed. It shows whether a token is right before any media is read.
+    pub check: String,
 }
 
 /// An earlier archive.

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, derive_more::Display)]
 #[serde(try_from = "String", into = "String")]
 pub enum Name {
-    /// `admin.token`: the token with which the backup was made.
+    /// `admin.token`: the token with which the backup was made. Only format 1 has it.
     #[display("admin.token")]
     Token,
     /// `state/0`: a part of the state of the Raft log, in the format of its snapshots.
@@ -25,6 +25,14 @@ pub enum Name {
     /// `recordings/live/_definst_/a/….flv`: a recording segment, at its path in the folder of recordings.
     #[display("recordings/{_0}/{_1}")]
     Segment(StreamKey, Segment),
+}
+
+impl Name {
+    /// Whether the item may have keys, passwords or data of users, and so is [sealed](crate::Seal).
+    #[must_use]
+    pub const fn is_secret(&self) -> bool {
+        !matches!(self, Self::Segment(..))
+    }
 }
 
 impl From<Name> for String {

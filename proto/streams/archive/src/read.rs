@@ -25,7 +25,7 @@ pub fn check_head(head: &[u8]) -> Result<(), Error> {
     };
     match format().filter(|_| head.starts_with(write::HEAD.as_bytes())) {
         Some(format) if format > FORMAT => Err(Error::Newer(format)),
-        Some(FORMAT) if write::head(FORMAT).is_ok_and(|it| it == head) => Ok(()),
+        Some(format @ 1..) if write::head(format).is_ok_and(|own| own == head) => Ok(()),
         Some(_) | None => Err(Error::Foreign),
     }
 }
