@@ -12,7 +12,7 @@ pub(crate) const GROUPS: &[(&str, &[&str])] = &[
     (
         "Manage a server",
         &[
-            "init", "streams", "clients", "kick", "key", "app", "backup", "restore",
+            "init", "streams", "clients", "kick", "key", "app", "backup", "restore", "open",
         ],
     ),
     (

@@ -202,7 +202,7 @@ fn hint(
 }
 
 /// The keys, in columns.
-fn table(keys: &[Answer<Key>]) -> String {
+pub(crate) fn table(keys: &[Answer<Key>]) -> String {
     let mut rows = vec![
         ["NAME", "ALLOWS", "ON", "AS", "EXPIRES"]
             .map(str::to_owned)

@@ -18,6 +18,7 @@ mod json;
 mod key;
 mod metadata;
 mod mirror;
+mod open;
 mod operate;
 mod pace;
 mod pages;
@@ -92,6 +93,7 @@ enum Command {
     Record(record::Command),
     Backup(backup::Flags),
     Restore(restore::Flags),
+    Open(open::Flags),
     /// List, deploy and reload applications with scripts, and show their logs.
     #[command(subcommand)]
     App(app::Command),
@@ -166,6 +168,7 @@ fn main() -> ExitCode {
         Command::Record(command) => record::main(&command),
         Command::Backup(flags) => backup::main(&flags),
         Command::Restore(flags) => restore::main(&flags),
+        Command::Open(flags) => open::main(&flags),
         Command::App(command) => app::main(&command),
         Command::Push(command) => jobs::pushes(&command),
         Command::Pull(command) => jobs::main(&command),

@@ -187,7 +187,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
     }
 }
 
-async fn list(admin: &Admin) -> Result<Vec<Answer<RecordingSummary>>, Failure> {
+pub(crate) async fn list(admin: &Admin) -> Result<Vec<Answer<RecordingSummary>>, Failure> {
     let route = |after| ListRecordings {
         query: (PageQuery::longest(after), RecordingsQuery { scan: true }),
     };

@@ -27,7 +27,7 @@ pub fn has_log(folder: &Path) -> bool {
 }
 
 /// Makes the origin of a data folder continue its log under a new name, as after a restore, but without pausing pushes. It then
-/// looks for recordings that are newer than the folder.
+/// stays closed until an operator opens it, and looks for recordings that are newer than the folder.
 ///
 /// # Errors
 /// The folder cannot be written.

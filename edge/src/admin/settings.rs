@@ -162,9 +162,14 @@ impl Follower {
     ) -> Result<(), Failure> {
         let (mut client, mut refusals) = (SettingsClient::new(channel), 0);
         while refusals < REFUSALS_MAX {
-            let (asked, edge) = (Instant::now(), self.setup.edge.to_string());
+            let (asked, stance) = (Instant::now(), self.gate.policy().stance());
+            let holder = SettingsHolder {
+                edge: self.setup.edge.to_string(),
+                guarded: stance.guarded.bits().into(),
+                unruled: stance.unruled.bits().into(),
+            };
             let renewal = async {
-                let lease = match client.renew(SettingsHolder { edge }).await {
+                let lease = match client.renew(holder).await {
                     Err(status) if status.code() == Code::Unimplemented => SettingsLease::default(),
                     answer => answer?.into_inner(),
                 };

@@ -176,6 +176,10 @@ async fn load_on_startup(apps: WeakApps) {
         if !*apps.0.is_known.borrow() || apps.library().names().borrow().is_empty() {
             continue;
         }
+        // A script may send streams to other servers, and delete recordings.
+        if apps.0.raft.is_closed() {
+            continue;
+        }
         let library = apps.library().clone();
         let wanted = node::task::spawn_blocking(move || library.always_running()).await;
         for app in wanted.unwrap_or_default() {

@@ -5,7 +5,7 @@
 //! | types | subjects |
 //! |---|---|
 //! | `Channels`, `Events` | channels; the event log |
-//! | `Broadcasts`, `Segments` | single broadcasts; exports and imports |
+//! | `Broadcasts`, `Segments`, `Opening` | single broadcasts; exports and imports; closed data |
 //! | `Recordings` | whole recordings |
 //! | `Access`, `Apps`, `Audience`, `Backups`, `Chats`, `Cluster`, `Rules` | keys and bans; applications; figures; backups; chats; what runs; jobs |
 //! | `Log` | reads and changes of the Raft log |
@@ -24,6 +24,7 @@ mod chats;
 mod cluster;
 mod events;
 mod log;
+mod opening;
 mod recordings;
 mod requests;
 mod rules;

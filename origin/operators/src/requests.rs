@@ -183,6 +183,10 @@ impl Running {
                 Request::RestartRule(name) => decided(CHANGE_TIMEOUT, self.jobs.restart(&name))
                     .await
                     .map(done),
+                Request::Opening => boxed(self.opening.review())
+                    .await
+                    .map(routes::GetOpening::reply),
+                Request::Open(reviewed) => boxed(self.opening.open(&reviewed)).await.map(done),
                 Request::Backup(request) => boxed(self.backups.backup(request, call)).await,
                 Request::Audience(request) => boxed(self.audience.audience(request)).await,
                 Request::Objects(page) => {

@@ -17,6 +17,7 @@ use super::chats::Chats;
 use super::cluster::Cluster;
 use super::events::Events;
 use super::log::Log;
+use super::opening::Opening;
 use super::recordings::Recordings;
 use super::rules::Rules;
 use super::segments::Segments;
@@ -54,6 +55,7 @@ pub(super) struct Running {
     pub(super) chats: Chats,
     pub(super) backups: Backups,
     pub(super) recordings: Recordings,
+    pub(super) opening: Opening,
     pub(super) segments: Segments,
     pub(super) broadcasts: Broadcasts,
     pub(super) events: Events,
@@ -118,6 +120,12 @@ impl Running {
             reader: reader.clone(),
             store: parts.recordings.clone(),
         };
+        let opening = Opening {
+            log: log.clone(),
+            recordings: recordings.clone(),
+            reports: parts.reports.clone(),
+            recorder: recorder.clone(),
+        };
         let segments = Segments {
             recordings: recordings.clone(),
             raft: parts.raft.clone(),
@@ -166,6 +174,7 @@ impl Running {
             chats,
             backups,
             recordings,
+            opening,
             segments,
             broadcasts,
             events,

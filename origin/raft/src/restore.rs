@@ -1,7 +1,7 @@
 //! Logs that continue a backup, or a copy of a data folder.
 //!
 //! A data folder may be copied while its origin runs; the copy has everything that was acknowledged up to five seconds before.
-//! Without the file `restore`, a snapshot of a volume is not recognized, and no push is paused.
+//! Without the file `restore`, a snapshot of a volume is not recognized, and its data is not closed.
 
 use consensus::{Entry, EntryKind, HardState};
 use ledger::Command;
@@ -27,24 +27,35 @@ pub fn write_state(log: &mut Log, state: State) -> Result<(), log::Error> {
     log.append(&[record::founding(&restored)]).map(drop)
 }
 
-/// Returns the file in the folder that asks for a new cluster, if there is one. For [`RESTORE`], it also adds an entry that
-/// notes the restore: the new cluster then has it from its first moment, so that no restored push can start.
+/// Returns the file in the folder that asks for a new cluster, if there is one. It also adds an entry that closes the data, and for
+/// [`RESTORE`] one that pauses the pushes. The new cluster has them from its first moment.
 pub(super) fn prepare(
     log: &Log,
     restored: &mut Restored,
 ) -> Result<Option<&'static str>, log::Error> {
-    if !log.is_marked(RESTORE)? {
-        return Ok(log.is_marked(COPIED)?.then_some(COPIED));
-    }
+    let mark = if log.is_marked(RESTORE)? {
+        // A write needs the version of its row, so each restore has a new row.
+        append(restored, |index| {
+            Write::new(&index.to_string(), LogIndex(0), Some(&RestoredAt(index)))
+        });
+        RESTORE
+    } else if log.is_marked(COPIED)? {
+        COPIED
+    } else {
+        return Ok(None);
+    };
+    append(restored, settings::closure::after_restore);
+    Ok(Some(mark))
+}
+
+fn append(restored: &mut Restored, write: impl FnOnce(LogIndex) -> Write) {
     let saved = restored.saved.as_ref().map(|it| (it.index(), it.term()));
     let last = restored.entries.last().map(|it| (it.index, it.term));
     let (last, term) = saved.max(last).unwrap_or_default();
     let index = LogIndex(last.0 + 1);
-    // A write needs the version of its row, so each restore has a new row.
-    let write = Write::new(&index.to_string(), LogIndex(0), Some(&RestoredAt(index)));
     let entry = tables::Entry {
         number: 0,
-        write: Some(write),
+        write: Some(write(index)),
     };
     restored.entries.push(Entry {
         index,
@@ -52,5 +63,4 @@ pub(super) fn prepare(
         kind: EntryKind::Command,
         data: Command::Tables(entry).encode(),
     });
-    Ok(Some(RESTORE))
 }

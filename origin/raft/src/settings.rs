@@ -41,6 +41,11 @@ impl RaftHandle {
         settings::position(&self.tables()).is_some()
     }
 
+    /// See [`settings::closure::is_restored`].
+    pub fn is_closed(&self) -> bool {
+        settings::closure::is_restored(&self.tables())
+    }
+
     /// Waits for the migration. Settings can be read and drafted only afterwards.
     pub async fn until_migrated(&self) -> Result<(), Status> {
         let mut changes = self.settings_changes();

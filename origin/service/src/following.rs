@@ -4,6 +4,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use access::closure::{Actions, Stance};
 use fabric::GRPC_MESSAGE_MAX;
 use fabric::v1::settings_server::{self, SettingsServer};
 use fabric::v1::{SettingsHolder, SettingsLease, SettingsRow, SettingsRows, SettingsWanted};
@@ -63,13 +64,13 @@ impl Service {
     }
 
     /// Lists the edge as a holder, and returns the position that has every acknowledged change.
-    async fn grant(&self, edge: &EdgeId) -> Option<LogIndex> {
+    async fn grant(&self, edge: &EdgeId, stance: Stance) -> Option<LogIndex> {
         self.recorder.until_started().await;
         let fault = self.raft.disk_fault().borrow().clone();
         // The only voter commits no change while it cannot write.
         if !fault.is_some_and(|fault| fault.is_read_only()) {
             let list = |draft: &mut Draft<'_>| {
-                lease::list(draft, edge.as_str());
+                lease::list(draft, edge.as_str(), stance);
                 Ok(())
             };
             self.raft.transact(list).await.ok()?;
@@ -143,7 +144,12 @@ impl settings_server::Settings for Service {
         self.raft.running()?;
         let edge = EdgeId::new(&request.get_ref().edge);
         let edge = edge.map_err(|why| Status::invalid_argument(why.to_string()))?;
-        let granted = tokio::time::timeout(lease::GRANT_TIMEOUT, self.grant(&edge)).await;
+        let actions = |bits: u32| Actions::from_bits(bits.to_le_bytes()[0]);
+        let stance = Stance {
+            guarded: actions(request.get_ref().guarded),
+            unruled: actions(request.get_ref().unruled),
+        };
+        let granted = tokio::time::timeout(lease::GRANT_TIMEOUT, self.grant(&edge, stance)).await;
         Ok(Response::new(SettingsLease {
             position: granted.ok().flatten().unwrap_or_default().0,
             token_fingerprint: self.recorder.token_fingerprint(),

@@ -23,7 +23,7 @@ use node::shutdown::Drain;
 use parking_lot::{Mutex, MutexGuard};
 use problems::{Code, HeldBack, Subject};
 use settings::channel::Channel;
-use settings::rule;
+use settings::{closure, rule};
 use tokio::sync::{Notify, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_stream::{Stream, StreamExt as _};
@@ -142,6 +142,7 @@ impl Service {
             let changed = async {
                 loop {
                     match updates.next().await {
+                        Update::Row(path) if path.key::<closure::Reason>().is_some() => return,
                         Update::Row(path)
                             if path.key::<rule::Row>().or(path.key::<Channel>()).is_none() => {}
                         Update::Row(_) | Update::All => return,
@@ -328,6 +329,7 @@ impl Service {
         let (stored, stages) = (rule::all(&tables), settings::stage::all(&tables));
         let paused = stored.iter().filter(|it| it.is_paused);
         let scheduler = &mut self.state().scheduler;
+        scheduler.set_closed(closure::is_restored(&tables));
         scheduler.set_paused(paused.map(|it| it.rule.about.name.clone()));
         scheduler.set_stages(stages.rehearsed, stages.starting_soon);
         scheduler.set_stored(stored.into_iter().map(|it| it.rule));

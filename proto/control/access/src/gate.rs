@@ -1,7 +1,7 @@
 //! The one access decision for every protocol.
 //!
 //! ```text
-//!  Request ─▶ ban ▶ rate limit ▶ private channel, or rules, keys, tokens ▶ webhook ▶ script ▶ quota ─▶ Grant
+//!  Request ─▶ ban ▶ rate limit ▶ closed data ▶ private channel, or rules, keys, tokens ▶ webhook ▶ script ▶ quota ─▶ Grant
 //! ```
 //!
 //! [`Gate::admit`] returns a [`Step`]. If only another party can answer, the step holds the request as [`Pending`].
@@ -13,6 +13,7 @@
 
 mod bans;
 mod channels;
+mod closure;
 mod disclosure;
 mod grant;
 mod guesses;
@@ -52,6 +53,7 @@ pub use self::script::ScriptAccess;
 pub use self::standing::Standing;
 pub use self::withdrawals::{Replay, Withdrawal};
 use crate::channel::{ChannelName, Suffixes, Visibility};
+use crate::closure::Closure;
 use crate::issued::IssuedKeys;
 pub use crate::pattern::is_in_folders;
 use crate::{Network, Policy, Rates};
@@ -94,6 +96,7 @@ pub struct Gate {
     wait: Duration,
     issued: IssuedKeys,
     knowledge: Knowledge,
+    closure: Closure,
     /// See [`Self::set_contact`].
     contact_until: Duration,
     /// The applications with a script; `None` until an origin has reported them.
@@ -134,6 +137,7 @@ impl Gate {
             wait: settings.wait,
             issued: IssuedKeys::default(),
             knowledge: Knowledge::None,
+            closure: Closure::default(),
             contact_until: Duration::MAX,
             scripts: None,
             suffixes: None,
@@ -193,7 +197,7 @@ impl Gate {
         streams: impl IntoIterator<Item = &'a StreamKey>,
         now: Now,
     ) -> Vec<Grant<Play>> {
-        if self.refuses(caller.peer.ip(), now) {
+        if self.knowledge == Knowledge::None || self.refuses(caller.peer.ip(), now) {
             return Vec::new();
         }
         let caller = match self.policy.is_open(crate::Verb::Play) {
@@ -202,6 +206,7 @@ impl Gate {
         };
         let grant = |key: &StreamKey| {
             let asked = Request::play(caller.clone(), key.clone()).asked;
+            self.check_open(&asked).ok()?;
             self.scripts.as_ref()?;
             let mut terms = self.by_rules(&asked, now).ok()?;
             check_scripts(&asked, &[], &mut terms).ok()?;
@@ -291,6 +296,7 @@ impl Gate {
             if self.lacks_knowledge(case, now)? {
                 return Ok(Need::Time(case.deadline));
             }
+            self.check_open(&case.asked)?;
         }
         let mut terms = match self.by_rules(&case.asked, now) {
             Ok(terms) => terms,
@@ -413,15 +419,13 @@ impl Gate {
             && matches!(wanted, Wanted::Play(stream) if self.owner_of(stream).is_some());
         let lacks_keys = match (self.knowledge, wanted) {
             _ if is_cut_off => true,
+            // The data may be closed.
+            (Knowledge::None, _) => true,
             (_, Wanted::Play(stream)) if self.is_privacy_unknown(stream) => true,
             (Knowledge::Confirmed, _) | (_, Wanted::Delete(_)) => false,
             // The name of the stream may be a key, which must not become public.
             (_, Wanted::Publish(_)) => true,
             (_, Wanted::Play(_)) if self.policy.is_open(crate::Verb::Play) => false,
-            // The bans of members arrive with the keys.
-            (Knowledge::None, _) => {
-                !caller.keys.is_empty() || caller.verified.iter().any(|it| it.subject.is_some())
-            }
             (Knowledge::Unconfirmed, _) => has_issued_key(),
         };
         let lacks_scripts = self.scripts.is_none() && !matches!(wanted, Wanted::Delete(_));
@@ -432,7 +436,9 @@ impl Gate {
             return Ok(true);
         }
         let why = match wanted {
-            _ if lacks_scripts => "The server has not reached an origin yet. Try again later.",
+            _ if lacks_scripts || self.knowledge == Knowledge::None => {
+                "The server has not reached an origin yet. Try again later."
+            }
             _ if is_cut_off => "The server has lost all origins. Try again later.",
             // It has the rights of a client without that key until the keys are confirmed.
             Wanted::Connect(_) => return Ok(false),
@@ -530,6 +536,7 @@ impl Gate {
         if self.bans.has_kicked(caller.peer.ip(), granted.kicks) {
             return Err(Refusal::kicked());
         }
+        self.check_open(&granted.asked)?;
         let before = &mut granted.terms;
         let played = before.stream.as_ref();
         let played = played.filter(|_| granted.asked.wanted.is_play());

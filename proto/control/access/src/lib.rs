@@ -28,6 +28,7 @@
 
 pub mod ask;
 pub mod channel;
+pub mod closure;
 pub mod coding;
 mod deletion;
 #[cfg(feature = "fuzzing")]

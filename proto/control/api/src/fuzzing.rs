@@ -16,6 +16,7 @@ pub fn request(input: &[u8]) {
                 request,
                 Request::Kick(..)
                     | Request::LiftBan(_)
+                    | Request::Open(_)
                     | Request::ChangeKey(_)
                     | Request::StoreSegment(..)
                     | Request::Deploy { .. }

@@ -130,6 +130,10 @@ pub enum Request {
     Objects(Page),
     /// The slots of a shared object.
     Object(String, Page),
+    /// Why the server is closed.
+    Opening,
+    /// Opens the server, if it is closed for the reasons of this review.
+    Open(String),
     /// What a backup reads.
     Backup(Backup),
 }

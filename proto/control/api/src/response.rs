@@ -21,6 +21,7 @@ mod keys;
 mod live;
 mod node;
 mod objects;
+mod opening;
 mod problems;
 mod recordings;
 
@@ -41,6 +42,7 @@ pub use self::keys::*;
 pub use self::live::*;
 pub use self::node::*;
 pub use self::objects::*;
+pub use self::opening::*;
 pub use self::problems::*;
 pub use self::recordings::*;
 use crate::word::{Word, words};

@@ -33,6 +33,8 @@ use crate::{About, Catalog, Kind, Rule};
 pub struct Scheduler {
     edges: BTreeMap<String, Edge>,
     stored: BTreeMap<String, Rule>,
+    /// No rule has jobs, because the data is restored and not yet opened.
+    is_closed: bool,
     /// Stored rules that have no jobs until an operator starts them.
     paused: BTreeSet<String>,
     /// The streams that no job may send out.
@@ -180,6 +182,11 @@ impl Scheduler {
     /// Sets the rules from the API that are paused.
     pub fn set_paused(&mut self, names: impl IntoIterator<Item = String>) {
         self.paused = names.into_iter().collect();
+    }
+
+    /// Sets whether the data is restored and not yet opened.
+    pub const fn set_closed(&mut self, is_closed: bool) {
+        self.is_closed = is_closed;
     }
 
     /// Whether a rule is paused. A rule of a configuration never is.
@@ -434,7 +441,7 @@ impl Scheduler {
         let named = self.catalog.named_streams();
         let conversions: BTreeSet<_> = self.conversions().collect();
         for about in &self.catalog.rules {
-            if self.is_paused(&about.name) || self.is_off(&about.name) {
+            if self.is_closed || self.is_paused(&about.name) || self.is_off(&about.name) {
                 continue;
             }
             let id = |path: &str| JobId {

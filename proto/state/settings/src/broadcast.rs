@@ -365,6 +365,9 @@ pub(crate) fn change_unlabelled(
 /// Removes some old rows whose segments are gone. Returns whether there may be more.
 pub fn prune(draft: &mut Draft<'_>, now_ms: u64) -> bool {
     let tables = draft.peek();
+    if crate::closure::is_restored(tables) {
+        return false;
+    }
     let is_obsolete = |(key, row): &(&str, Broadcast)| {
         row.aired_ms.saturating_add(KEPT_MS) < now_ms && {
             let listed = tables.get::<Recording>(stream_of(key)).row;

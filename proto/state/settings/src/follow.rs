@@ -24,12 +24,13 @@ use crate::key::{Key, Named};
 use crate::link::Link;
 
 /// The tables that every edge has a copy of.
-pub const FOLLOWED: [&str; 12] = [
+pub const FOLLOWED: [&str; 13] = [
     Channel::TABLE,
     crate::chat::Current::TABLE,
     Link::TABLE,
     Key::TABLE,
     Ban::TABLE,
+    crate::closure::Reason::TABLE,
     Deployment::TABLE,
     Broadcast::TABLE,
     Unlabelled::TABLE,
@@ -181,6 +182,7 @@ impl Receiver {
 /// What a gate must learn of a change. Finding that takes time in proportion to the keys, so an edge does not lock its gate meanwhile.
 #[derive(Debug, Default)]
 pub struct ForGate {
+    closure: access::closure::Closure,
     /// `None` revokes the key.
     keys: Vec<(String, Option<IssuedKey>)>,
     channels: Vec<(ChannelName, Option<Visibility>)>,
@@ -234,6 +236,7 @@ impl ForGate {
             Some((row.path.key::<Deployment>()?.to_owned(), current.is_some()))
         });
         Self {
+            closure: crate::closure::of(after),
             keys: revoked
                 .into_iter()
                 .map(|it| (it, None))
@@ -250,7 +253,7 @@ impl ForGate {
 
     /// Returns whether a client may have lost access, so that grants must be reviewed.
     pub fn apply(self, gate: &mut Gate, now: Now) -> bool {
-        let mut is_less = false;
+        let mut is_less = gate.set_closure(self.closure);
         for (name, key) in self.keys {
             is_less |= match key {
                 Some(key) => gate.issued().insert(key),

@@ -9,6 +9,7 @@
 
 use std::time::Duration;
 
+use access::closure::{Actions, Stance};
 use bytes::Bytes;
 use ledger::tables::{Draft, Schema, Tables, Write};
 
@@ -28,25 +29,31 @@ pub const RENEW_TIMEOUT: Duration = Duration::from_millis(2_500);
 pub const LAPSED_AFTER: Duration = TERM.saturating_add(Duration::from_millis(250));
 
 /// The row of an edge that may hold a lease, under the edge's name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Holder {
     /// No renewal is granted without a further write to this row.
     is_retiring: bool,
+    /// What the edge's configuration guards. Empty while the row is retiring.
+    stance: Stance,
 }
-
-const ACTIVE: Holder = Holder { is_retiring: false };
-const RETIRING: Holder = Holder { is_retiring: true };
 
 impl Schema for Holder {
     const TABLE: &'static str = "settings-leases";
 
     fn encode(&self) -> Bytes {
-        Bytes::copy_from_slice(&[self.is_retiring.into()])
+        let Stance { guarded, unruled } = self.stance;
+        Bytes::copy_from_slice(&[self.is_retiring.into(), guarded.bits(), unruled.bits()])
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
         let is_retiring = *bytes.first()? != 0;
-        Some(Self { is_retiring })
+        let [guarded, unruled] =
+            [1, 2].map(|at| Actions::from_bits(bytes.get(at).copied().unwrap_or_default()));
+        let stance = Stance { guarded, unruled };
+        Some(Self {
+            is_retiring,
+            stance,
+        })
     }
 }
 
@@ -55,18 +62,33 @@ pub fn holders(tables: &Tables) -> impl Iterator<Item = &str> {
     tables.keys::<Holder>("")
 }
 
-/// Lists an edge as a holder. The draft stays empty if the edge is listed already.
-pub fn list(draft: &mut Draft<'_>, edge: &str) {
-    if draft.get(edge) != Some(ACTIVE) {
-        draft.put(edge, Some(&ACTIVE));
+/// What the configuration of each holder guards.
+pub(crate) fn stances(tables: &Tables) -> impl Iterator<Item = (&str, Stance)> {
+    let rows = tables.rows::<Holder>();
+    rows.map(|(edge, row)| (edge, row.stance))
+}
+
+/// Lists an edge as a holder, and [remembers](crate::closure) its guards. The draft stays empty if both are known.
+pub fn list(draft: &mut Draft<'_>, edge: &str, stance: Stance) {
+    let active = Holder {
+        is_retiring: false,
+        stance,
+    };
+    if draft.get(edge) != Some(active) {
+        draft.put(edge, Some(&active));
     }
+    crate::closure::remember(draft, stance.guarded);
 }
 
 /// The writes that retire the holders which have left.
 pub fn retire(tables: &Tables, has_left: impl Fn(&str) -> bool) -> Vec<Write> {
     let rows = tables.rows::<Holder>();
-    let left = rows.filter(|(edge, row)| *row == ACTIVE && has_left(edge));
-    let write = |(edge, _)| Write::new(edge, tables.get::<Holder>(edge).version, Some(&RETIRING));
+    let left = rows.filter(|(edge, row)| !row.is_retiring && has_left(edge));
+    let retiring = Holder {
+        is_retiring: true,
+        ..Holder::default()
+    };
+    let write = |(edge, _)| Write::new(edge, tables.get::<Holder>(edge).version, Some(&retiring));
     left.map(write).collect()
 }
 

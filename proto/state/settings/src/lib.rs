@@ -13,6 +13,7 @@
 //! | [`chat`] | the broadcast that has a channel's open chat |
 //! | [`link`] | the share links and previews of channels |
 //! | [`key`], [`ban`] | other issued keys; bans |
+//! | [`closure`] | why the data is closed: a restore, or the access rules that have guarded it |
 //! | [`rule`], [`record`] | rules for jobs and recording commands of streams without a channel |
 //! | [`deployment`] | the versions of deployed applications |
 //! | [`durable`] | what scripts keep across restarts |
@@ -29,6 +30,7 @@ pub mod ban;
 pub mod broadcast;
 pub mod channel;
 pub mod chat;
+pub mod closure;
 mod command;
 pub mod deployment;
 pub mod durable;

@@ -2,6 +2,7 @@
 
 mod changes;
 mod chats;
+mod closures;
 mod following;
 mod migration;
 mod stages;

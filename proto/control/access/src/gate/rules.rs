@@ -179,7 +179,7 @@ impl Gate {
         Ok(Terms {
             basis: Basis::Rules,
             until: next_end.map(|end| uptime_at(end, now)),
-            read: folders(Verb::Read),
+            read: folders(Verb::Read).or_else(|| self.unruled_folders()),
             write: folders(Verb::Write),
             operations: Rights::of(policy, at.app.as_str(), at.instance.as_str(), &client),
             not_introduced: not_introduced.flatten(),

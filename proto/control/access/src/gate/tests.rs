@@ -1,6 +1,7 @@
 //! The gate on a virtual clock. `fuzzing::gate` compares it with a model, in any order of events.
 
 mod channels;
+mod closure;
 mod lockouts;
 mod members;
 

@@ -140,6 +140,14 @@ pub struct Switch {
 
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("example" = {"review": "restored/57"})))]
+pub struct Reviewed {
+    /// The field `review` of `GET /opening`.
+    pub review: Text,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
 pub struct NewStreamKey {
     /// Seconds for which the old key stays valid.
     #[serde(skip_serializing_if = "Option::is_none")]

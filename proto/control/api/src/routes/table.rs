@@ -509,6 +509,18 @@ routes! {
     GET "/backup/file" GetApplicationFile { query(FileQuery) } -> response::Part
         => |it| Ok(backup::file(it.query));
 
+    /// Why the server is closed
+    ///
+    /// A server is closed after a restore, and if it lacks the access rules that have guarded its data.
+    GET "/opening" GetOpening {} -> response::Opening
+        => |_| Ok(Request::Opening);
+
+    /// Open a closed server
+    ///
+    /// 409 if the server is closed for other reasons than those of the review, or if only some edges lack the access rules.
+    POST "/opening" Open { body(Reviewed) } -> Done
+        => |it| Ok(Request::Open(it.body.review.0));
+
     // Shared objects.
 
     /// Shared objects

@@ -133,7 +133,7 @@ fn a_new_edge_plays_no_channel_before_a_majority_has_confirmed_the_keys() {
     let mut gate = starting(Policy::default());
     gate.learn_scripts(BTreeSet::new());
     assert_eq!(plays(&mut gate, "live/b", ""), "wait 7000");
-    assert_eq!(plays(&mut gate, "vod/b", ""), "granted");
+    assert_eq!(plays(&mut gate, "vod/b", ""), "wait 7000");
     set(&mut gate, Some(Visibility::Public));
     gate.learn_keys(Knowledge::Unconfirmed);
     assert_eq!(plays(&mut gate, "live/b", ""), "granted");

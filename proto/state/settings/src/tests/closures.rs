@@ -1,0 +1,60 @@
+//! Restored data, and data whose rules are absent.
+
+use access::closure::{Actions, Closure, Stance};
+
+use super::*;
+use crate::closure::{self, Review};
+use crate::lease;
+
+const PLAY: Actions = Actions::from_bits(1);
+const NONE: Actions = Actions::from_bits(0);
+
+impl Log {
+    fn renew(&mut self, edge: &str, guarded: Actions, unruled: Actions) {
+        let renewal = self.transact(|draft| {
+            lease::list(draft, edge, Stance { guarded, unruled });
+            draft.overwrite("", &crate::follow::Position);
+            Ok(())
+        });
+        renewal.unwrap();
+    }
+
+    fn open(&mut self, reviewed: &str) -> Result<bool, Refusal> {
+        self.transact(|draft| closure::open(draft, reviewed))
+    }
+}
+
+#[test]
+fn opening_a_restore_forgets_no_guard_that_was_not_reviewed() {
+    let mut log = Log::migrated();
+    log.renew("edge-0", PLAY, NONE);
+    assert!(closure::may_delete(log.tables()));
+    let write = Some(closure::after_restore(LogIndex(9)));
+    log.apply(&Command::Tables(ledger::tables::Entry { number: 0, write }));
+    assert!(!closure::may_delete(log.tables()));
+    let reviewed = Review::of(log.tables()).id();
+
+    let mut without_rules = log.clone();
+    without_rules.renew("edge-0", NONE, PLAY);
+    assert!(without_rules.open(&reviewed).is_err());
+    let review = Review::of(without_rules.tables());
+    assert_eq!((review.is_restored, review.missing), (true, PLAY));
+    assert_eq!(without_rules.open(&review.id()), Ok(true));
+    assert_eq!(closure::of(without_rules.tables()), Closure::default());
+
+    assert_eq!(log.open(&reviewed), Ok(true));
+    assert!(closure::may_delete(log.tables()));
+    assert_eq!(closure::of(log.tables()).guarded, PLAY);
+}
+
+#[test]
+fn a_guard_is_not_forgotten_while_an_edge_has_it() {
+    let mut log = Log::migrated();
+    log.renew("edge-0", PLAY, NONE);
+    log.renew("edge-1", NONE, PLAY);
+    let reviewed = Review::of(log.tables()).id();
+    assert!(matches!(log.open(&reviewed), Err(Refusal::Refused(why)) if why.contains("edge-0")));
+    let write = lease::retire(log.tables(), |edge| edge == "edge-0").pop();
+    log.apply(&Command::Tables(ledger::tables::Entry { number: 0, write }));
+    assert_eq!(log.open(&reviewed), Ok(true));
+}
