@@ -66,7 +66,7 @@ const TOPICS: [[&str; 3]; 9] = [
     [
         "Chat",
         "Rates count at each edge. A writer who exceeds one gets `Chat.TooFast`.",
-        "proto/control/chat/src/limits.rs TEXT_MAX NAME_MAX OPTION_MAX OPTIONS_MAX POLLS_MAX LINES_SHOWN LINES_KEPT LINE_BYTES_KEPT BLOCKS_MAX
+        "proto/control/chat/src/limits.rs TEXT_MAX NAME_MAX OPTION_MAX OPTIONS_MAX POLLS_MAX LINES_SHOWN LINES_KEPT SAVED_BYTES_MAX BLOCKS_MAX
         proto/control/chat/src/limits.rs SLOW_MAX WRITER_RATE ADDRESS_LINE_RATE ADDRESS_VOTE_RATE LINE_RATE",
     ],
     [

@@ -10,7 +10,7 @@ import { withToken } from "./token.js";
  * @property {string} writer Equal for all lines of one member or browser.
  * @property {string} name The name in the writer's token, or a nickname.
  * @property {string} text
- * @property {string} [member] The claim `sub` of the writer's token. If this field is present, `name` is verified.
+ * @property {true} [is_verified] The writer has a token with `sub`, and has not chosen the name.
  * @property {true} [is_moderator]
  */
 

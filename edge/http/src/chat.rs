@@ -33,6 +33,7 @@ const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// An open chat that a viewer may read.
 struct Found {
     id: ChatId,
+    secret: access::issued::Hash,
     invited_only: bool,
     is_rehearsal: bool,
 }
@@ -126,7 +127,12 @@ async fn carry_out(
     Message { browser, command }: &Message,
 ) -> Result<serde_json::Value, Refusal> {
     let address = node::http::subscriber(sender.peer.ip());
-    let writer = Writer::new(&found.id.channel, standing, browser, address)?;
+    let writer = Writer::new(
+        (&found.id.channel, &found.secret),
+        standing,
+        browser,
+        address,
+    )?;
     let (chat, invited_only) = (web.chats.open(&found.id).await?, found.invited_only);
     let is_new = (web.chats)
         .command(&chat, &writer, command, invited_only)
@@ -156,7 +162,13 @@ fn find(web: &Web, sender: &Sender, grant: &Grant<Play>) -> Result<Option<Found>
         .filter(|it| it.chat)
         .ok_or_else(absent)?;
     let current = tables.get::<Current>(channel.as_str()).row;
-    let Some(current) = current.filter(|it| node::clock::now_ms() < it.closes_ms) else {
+    let Some(
+        current @ Current {
+            secret: Some(secret),
+            ..
+        },
+    ) = current.filter(|it| node::clock::now_ms() < it.closes_ms)
+    else {
         return Ok(None);
     };
     let id = ChatId {
@@ -168,6 +180,7 @@ fn find(web: &Web, sender: &Sender, grant: &Grant<Play>) -> Result<Option<Found>
         || settings.rehearsal && !standing(web, sender, &id).has_preview;
     Ok((!is_withheld).then_some(Found {
         id,
+        secret: secret.0,
         invited_only: settings.chat_invited_only,
         is_rehearsal: settings.rehearsal,
     }))

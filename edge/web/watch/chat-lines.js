@@ -72,9 +72,9 @@ export class Lines {
 
   /** @param {ChatLine} line */
   #build(line) {
-    const role = line.is_moderator ? word("moderator") : line.member !== undefined && word("verified");
+    const role = line.is_moderator ? word("moderator") : line.is_verified && word("verified");
     // The badge has a shape that no nickname can have.
-    const badge = role ? [make("span", { class: "badge", title: line.member ?? role }, role), " "] : [];
+    const badge = role ? [make("span", { class: "badge" }, role), " "] : [];
     const element = make("p", {}, ...badge, make("bdi", { class: "name" }, line.name), " ", make("bdi", {}, line.text));
     const onChoice = this.#onChoice;
     if (onChoice) {

@@ -11,10 +11,14 @@ use super::seconds::Seconds;
 use super::writer::Writer;
 
 impl Apps {
-    /// Removes all slots of a persistent object. The object itself ends when no edge has it open.
-    pub async fn clear(&self, key: &ObjectKey) -> Result<(), Status> {
-        let mut writer = Writer::new(&self.0.objects);
-        writer.write(key, vec![SlotOp::Clear]).await
+    /// Changes a persistent object, in as many entries as that takes. An empty object ends when no edge has it open.
+    pub async fn write(&self, key: &ObjectKey, ops: &[SlotOp]) -> Result<(), Status> {
+        for batch in ops.chunks(BATCH_OPS_MAX) {
+            Writer::new(&self.0.objects)
+                .write(key, batch.to_vec())
+                .await?;
+        }
+        Ok(())
     }
 
     /// Returns whether the import changed the object: false if the object already has the imported slots and no others.

@@ -57,7 +57,7 @@ pub struct Operators {
 }
 
 impl Operators {
-    /// The origin runs. Returns the background work, which counts the audience and removes expired chats.
+    /// The origin runs. Returns the background work, which counts the audience and saves and removes chats.
     pub fn start(&self, parts: Parts) -> Boxed<'static, ()> {
         let (gap, cell) = (parts.session_gap, self.running.clone());
         let _ = cell.set(Running::new(parts));
@@ -65,7 +65,7 @@ impl Operators {
             if let Some(running) = cell.get() {
                 tokio::join!(
                     running.audience.count_for_ever(gap),
-                    running.chats.sweep_for_ever()
+                    running.chats.look_after_for_ever()
                 );
             }
         })

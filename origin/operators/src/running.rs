@@ -34,6 +34,7 @@ pub struct Parts {
     pub access: service::access::Service,
     pub recordings: service::recordings::Service,
     pub apps: service::apps::Service,
+    pub chat_pages: service::chat_pages::Service,
     pub jobs: service::jobs::Service,
     pub problems: Problems,
     /// The folder of the files that deployed applications write.
@@ -102,6 +103,7 @@ impl Running {
             raft: parts.raft.clone(),
             recorder: recorder.clone(),
             scripts: parts.apps.clone(),
+            pages: parts.chat_pages.clone(),
         };
         let backups = Backups {
             raft: parts.raft.clone(),

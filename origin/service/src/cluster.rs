@@ -27,14 +27,23 @@ use origin_recorder::Repair;
 pub struct Service {
     raft: RaftHandle,
     repair: Repair,
+    chat_pages: super::chat_pages::Service,
 }
 
 /// How often the members are compared with those that edges know.
 const MEMBERS_EVERY: Duration = Duration::from_millis(500);
 
 impl Service {
-    pub fn server(raft: RaftHandle, repair: Repair) -> ClusterServer<Self> {
-        ClusterServer::new(Self { raft, repair })
+    pub fn server(
+        raft: RaftHandle,
+        repair: Repair,
+        chat_pages: super::chat_pages::Service,
+    ) -> ClusterServer<Self> {
+        ClusterServer::new(Self {
+            raft,
+            repair,
+            chat_pages,
+        })
     }
 
     /// An origin with the name of a member and another data folder replaces that member, which has
@@ -121,7 +130,13 @@ impl Cluster for Service {
             fresh_copies,
             audit,
         } = request.into_inner();
-        let copies = self.repair.report.copies(fresh_copies, audit).await;
+        let mut copies = self.repair.report.copies(fresh_copies, audit).await;
+        if fresh_copies
+            && copies.unsettled.is_empty()
+            && let Err(status) = self.chat_pages.spread().await
+        {
+            status.message().clone_into(&mut copies.unsettled);
+        }
         let mut status = self.raft.status(digest).await?;
         status.copies = Some(copies);
         node::admin::VERSION.clone_into(&mut status.version);
@@ -162,6 +177,7 @@ impl Cluster for Service {
     ) -> Result<Response<RemoveReply>, Status> {
         let (came, _, remove) = request.into_parts();
         if !remove.force {
+            self.chat_pages.spread().await?;
             self.repair.removal.prepare_removal(&remove.origins).await?;
         }
         match self.raft.change(Change::Remove(remove.clone())).await {

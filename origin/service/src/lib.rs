@@ -6,6 +6,7 @@
 
 pub mod access;
 pub mod apps;
+pub mod chat_pages;
 pub mod cluster;
 pub mod detours;
 pub mod directory;

@@ -182,6 +182,8 @@ impl Origin {
                 webhook.run(problems.clone(), told.clone()),
             ));
         }
+        let app_files = config.folder().join("apps");
+        let chat_pages = service::chat_pages::Service::new(raft.clone(), &app_files);
         reporting.spawn(operators.start(Parts {
             problems: problems.clone(),
             jobs: jobs.clone(),
@@ -191,7 +193,8 @@ impl Origin {
             access: access.clone(),
             recordings: recordings.clone(),
             apps: scripts.clone(),
-            app_files: config.folder().join("apps"),
+            chat_pages: chat_pages.clone(),
+            app_files,
             session_gap: config.record.session_gap,
         }));
         let media = service::media::Service::new(id.clone(), hub.clone(), recorder.clone());
@@ -231,7 +234,9 @@ impl Origin {
             .add_service(service::cluster::Service::server(
                 raft.clone(),
                 recorder.repair().clone(),
+                chat_pages.clone(),
             ))
+            .add_service(chat_pages.server())
             .add_service(service::leases::Service::server(raft.clone()))
             .add_service(jobs.server())
             .add_service(reports.server())

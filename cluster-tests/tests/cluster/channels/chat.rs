@@ -1,6 +1,7 @@
 //! The chat and the polls of a broadcast, over HTTP. `product::channel_page` has them in a browser.
 
 mod load;
+mod saved;
 
 use std::net::SocketAddr;
 
@@ -373,7 +374,9 @@ fn a_chat_survives_a_reconnect_of_the_encoder_and_a_crash_of_the_origin() {
         show.say(1, &second, "", "After") != "Chat.TooFast"
     });
     let lines = show.until_texts(&first, &["Before", "After"]);
-    assert_eq!([&lines[0]["name"], &lines[0]["member"]], ["Member 0", "m0"]);
+    assert!(lines[0]["name"] == "Member 0" && lines[0]["is_verified"] == true);
+    assert!(!lines.to_string().contains("m0"), "{lines}");
+    assert_eq!(show.export("latest")["lines"][0]["member"], "m0");
     assert_eq!(lines[0]["writer"], lines[1]["writer"]);
     show.moderate(json!({"do": "end_poll"}));
     let late = post(show.site.public(1), &members(2)[1], "", vote(1)).1;

@@ -124,7 +124,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
         "settings",
     ]),
     ("origin-service", &[
-        "access", "amf", "api", "fabric", "group", "hub", "jobs", "ledger", "media", "member", "model",
+        "access", "amf", "api", "chat", "fabric", "group", "hub", "jobs", "ledger", "media", "member", "model",
         "node", "node-reporter", "origin-apps", "origin-config", "origin-raft", "origin-recorder", "problems",
         "recording", "reports", "rtmp", "script", "session", "settings",
     ]),

@@ -53,12 +53,25 @@ fn window_of(pass: &str) -> Option<u64> {
 }
 
 fn of_window(secret: &Hash, window: u64) -> String {
+    let signature = hex::encode(&sign(secret, &window.to_be_bytes())[..SIGNATURE_LEN]);
+    format!("{window}-{signature}")
+}
+
+/// A number that stands for a text. Without the secret, nobody can tell which text it is.
+#[must_use]
+pub fn pseudonym(secret: &Hash, text: &str) -> u64 {
+    let signature = sign(secret, text.as_bytes());
+    signature
+        .first_chunk()
+        .copied()
+        .map_or(0, u64::from_be_bytes)
+}
+
+fn sign(secret: &Hash, message: &[u8]) -> Hash {
     let Ok(mac) = Hmac::<Sha256>::new_from_slice(secret) else {
         unreachable!("HMAC takes a key of any length");
     };
-    let signature = mac.chain_update(window.to_be_bytes()).finalize();
-    let signature = hex::encode(&signature.into_bytes()[..SIGNATURE_LEN]);
-    format!("{window}-{signature}")
+    mac.chain_update(message).finalize().into_bytes().into()
 }
 
 #[cfg(test)]

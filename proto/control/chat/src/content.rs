@@ -3,7 +3,9 @@
 //! | object | slot | value |
 //! |---|---|---|
 //! | lines | `TIME-WRITER` | a [`Line`] |
-//! | lines | `trimmed` | exists once old lines have made room |
+//! | lines | `removed:LINE` | a moderator has removed this line, which may be saved already |
+//! | lines | `removed:LINE:WRITER` | the same for all lines of a writer, up to this line |
+//! | lines | `trimmed` | release 0.5.0 has dropped old lines |
 //! | polls | `poll:ID` | a [`Poll`] |
 //! | polls | `count:ID:OPTION` | the option's votes, as an AMF number |
 //! | polls | `open:ID` | exists while the poll is open |
@@ -17,6 +19,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub(crate) const TRIMMED: &str = "trimmed";
+pub(crate) const REMOVED: &str = "removed";
 pub(crate) const SLOW: &str = "slow";
 
 /// One line of a chat.
@@ -25,19 +28,22 @@ pub(crate) const SLOW: &str = "slow";
 pub struct Line {
     /// Milliseconds since 1970, by the clock of the writer's edge.
     pub at_ms: u64,
-    /// Identifies the member or the browser, in this channel only.
+    /// Identifies the member or the browser, in this channel only. Readers never get it, because they could test guesses of `sub`.
     pub writer: String,
+    /// What readers get in place of `writer`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) alias: Option<String>,
     /// The name of a member, or a nickname.
     pub name: String,
     /// The line.
     pub text: String,
-    /// The claim `sub` of the writer's token.
+    /// The claim `sub` of the writer's token. Only operators get it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub member: Option<String>,
     /// A moderator has written the line.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_moderator: bool,
-    /// A hash of the address of a writer who is no member. Only bans use the hash.
+    /// A keyed hash of the address of a writer who is no member. Only bans use the hash, so saved lines lack it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) address: Option<String>,
 }
@@ -59,6 +65,8 @@ pub struct Poll {
 #[serde(default)]
 pub(crate) struct Block {
     pub(crate) name: String,
+    /// As in the writer's lines.
+    pub(crate) alias: Option<String>,
     /// The end of a mute. `None` for a ban.
     pub(crate) until_ms: Option<u64>,
     /// The hash of a banned address, and until when that address is banned.
@@ -71,17 +79,20 @@ impl Block {
     }
 }
 
-/// `name` must be short. No name is made of a client's text that the room has not found among its slots.
+/// `name` must be short. No name is made of a client's text that the room has not checked.
 pub(crate) fn slot(name: &str) -> SlotName {
     SlotName::new(name).unwrap_or_else(|_| unreachable!("the names of slots are short"))
 }
 
-pub(crate) fn put(name: &str, record: &impl Serialize) -> Action {
+pub(crate) fn value(record: &impl Serialize) -> SlotValue {
     let text = serde_json::to_string(record).unwrap_or_default();
-    let bytes = amf0::write_all(&[Value::string(text)]);
+    SlotValue(amf0::write_all(&[Value::string(text)]).unwrap_or_default())
+}
+
+pub(crate) fn put(name: &str, record: &impl Serialize) -> Action {
     Action::Put {
         slot: slot(name),
-        value: Some(SlotValue(bytes.unwrap_or_default())),
+        value: Some(value(record)),
     }
 }
 

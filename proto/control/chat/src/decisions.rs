@@ -8,16 +8,13 @@ use access::gate::Now;
 use ledger::room::Action;
 
 use crate::command::one_line;
-use crate::content::{Block, Line, Poll, SLOW, TRIMMED, put, remove, slot};
+use crate::content::{Block, Line, Poll, REMOVED, SLOW, put, remove, slot};
 use crate::limits::{
-    ADDRESS_BAN, ADDRESS_LINE_RATE, ADDRESS_VOTE_RATE, BLOCKS_MAX, COUNTED_MAX, LINE_BYTES_KEPT,
-    LINE_RATE, LINES_KEPT, MUTE, NAME_MAX, OPTION_MAX, OPTIONS_MAX, POLLS_MAX, SLOW_MAX, TEXT_MAX,
-    WRITER_RATE,
+    ADDRESS_BAN, ADDRESS_LINE_RATE, ADDRESS_VOTE_RATE, BLOCKS_MAX, COUNTED_MAX, LINE_RATE, MUTE,
+    NAME_MAX, OPTION_MAX, OPTIONS_MAX, POLLS_MAX, SLOW_MAX, TEXT_MAX, UNSAVED_BYTES_MAX,
+    UNSAVED_LINES_MAX, WRITER_RATE,
 };
 use crate::{Command, Part, Refusal, Room, Writer};
-
-/// Old lines that one new line removes at most. Edges remove the same lines at the same time, so one each would not keep up.
-const TRIMMED_AT_ONCE: usize = 128;
 
 /// Bytes of one entry in the tables of [`Pacing`], with its share of the rates.
 const COUNTED_BYTES: usize = 256;
@@ -74,7 +71,7 @@ impl Pacing {
         let newest = newest.and_then(|it| it.split('-').next()?.parse::<u64>().ok());
         let latest = newest.unwrap_or(0).max(self.last_id_ms);
         self.last_id_ms = now_ms.max(latest.saturating_add(1));
-        format!("{:015}-{:08x}", self.last_id_ms, writer.id >> 32)
+        format!("{:015}-{:08x}", self.last_id_ms, writer.alias >> 32)
     }
 }
 
@@ -105,12 +102,22 @@ impl Room {
                 }
             }
             _ if !writer.standing.is_moderator => Err(Refusal::NotModerator),
-            Command::Remove(id) => Ok(self.remove_lines(|known, _| known == id)),
+            Command::Remove(id) => {
+                let mut plan = self.remove_lines(|known, _| known == id);
+                plan.extend(
+                    is_line_id(id).then(|| (Part::Lines, put(&format!("{REMOVED}:{id}"), &true))),
+                );
+                Ok(plan)
+            }
             Command::Mute(id) => self.block(id, Some(now_ms + milliseconds(MUTE)), now_ms),
             Command::Ban(id) => self.block(id, None, now_ms),
             Command::Unblock(id) => {
-                let known = self.blocks.get(id).map(|_| remove(&format!("block:{id}")));
-                Ok(Vec::from_iter(known.map(|it| (Part::Rules, it))))
+                let blocks = self.blocks.iter();
+                let meant =
+                    blocks.filter(|(writer, block)| block.alias.as_ref().unwrap_or(writer) == id);
+                Ok(Vec::from_iter(meant.map(|(writer, _)| {
+                    (Part::Rules, remove(&format!("block:{writer}")))
+                })))
             }
             Command::Slow(seconds) if *seconds > SLOW_MAX.as_secs() => Err(Refusal::Invalid(
                 format!("seconds: expected 0 to {}", SLOW_MAX.as_secs()),
@@ -140,7 +147,7 @@ impl Room {
             let mut banned = self.blocks.values().filter_map(|it| it.address.as_ref());
             banned.any(|(address, until_ms)| *address == own && now_ms < *until_ms)
         });
-        let block = self.blocks.get(&writer.public_id());
+        let block = self.blocks.get(&writer.stored_id());
         match block
             .filter(|it| it.is_in_force(now_ms))
             .map(|it| it.until_ms)
@@ -155,7 +162,8 @@ impl Room {
     fn say(&mut self, writer: &Writer, name: &str, text: &str, now: Now) -> Result<Plan, Refusal> {
         let line = Line {
             at_ms: milliseconds(now.unix),
-            writer: writer.public_id(),
+            writer: writer.stored_id(),
+            alias: Some(writer.public_id()),
             name: match writer.verified_name() {
                 Some(name) => name,
                 None => one_line("name", name, NAME_MAX)?,
@@ -165,16 +173,18 @@ impl Room {
             is_moderator: writer.standing.is_moderator,
             address: writer.address_hash(),
         };
+        if self.lines.len() + self.removals.len() >= UNSAVED_LINES_MAX
+            || self.line_bytes >= UNSAVED_BYTES_MAX
+        {
+            let why = "the chat is full, or the server cannot save its older lines now";
+            return Err(Refusal::Full(why.to_owned()));
+        }
         if !line.is_moderator {
             self.pace_line(writer, &line, now.uptime)?;
         }
         self.pacing.note_line(&line);
         let id = (self.pacing).next_id(self.lines.keys().next_back(), writer, line.at_ms);
-        let mut actions = self.trim();
-        actions.push(put(&id, &line));
-        Ok(Vec::from_iter(
-            actions.into_iter().map(|it| (Part::Lines, it)),
-        ))
+        Ok(vec![(Part::Lines, put(&id, &line))])
     }
 
     fn pace_line(&mut self, writer: &Writer, line: &Line, uptime: Duration) -> Result<(), Refusal> {
@@ -193,21 +203,6 @@ impl Room {
             && pacing.lines.take((), uptime);
         pacing.counted += usize::from(is_allowed);
         is_allowed.ok_or(Refusal::TooFast(1))
-    }
-
-    fn trim(&self) -> Vec<Action> {
-        let (mut count, mut bytes, mut actions) = (self.lines.len(), self.line_bytes, Vec::new());
-        for (id, (_, size)) in self.lines.iter().take(TRIMMED_AT_ONCE) {
-            if count < LINES_KEPT && bytes < LINE_BYTES_KEPT {
-                break;
-            }
-            (count, bytes) = (count - 1, bytes - size);
-            actions.push(remove(id));
-        }
-        if !actions.is_empty() && !self.is_trimmed {
-            actions.push(put(TRIMMED, &true));
-        }
-        actions
     }
 
     fn vote(
@@ -266,6 +261,7 @@ impl Room {
         let address = line.address.clone().filter(|_| is_ban);
         let block = Block {
             name: line.name.clone(),
+            alias: line.alias.clone(),
             until_ms,
             address: address.map(|it| (it, now_ms + milliseconds(ADDRESS_BAN))),
         };
@@ -273,6 +269,11 @@ impl Room {
         plan.extend(
             self.remove_lines(|known, it| known == id || is_ban && it.writer == line.writer),
         );
+        let removal = match self.lines.keys().next_back().filter(|_| is_ban) {
+            Some(newest) => format!("{REMOVED}:{newest}:{}", line.writer),
+            None => format!("{REMOVED}:{id}"),
+        };
+        plan.push((Part::Lines, put(&removal, &true)));
         Ok(plan)
     }
 
@@ -325,6 +326,14 @@ impl Room {
         }
         plan
     }
+}
+
+/// Whether a text has the form of [`Pacing::next_id`].
+fn is_line_id(text: &str) -> bool {
+    text.len() == 24
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_hexdigit() || byte == b'-')
 }
 
 pub(crate) fn milliseconds(time: Duration) -> u64 {

@@ -21,8 +21,8 @@ struct ShownLine<'a> {
     writer: &'a str,
     name: &'a str,
     text: &'a str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    member: Option<&'a str>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    is_verified: bool,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     is_moderator: bool,
 }
@@ -62,10 +62,10 @@ impl Room {
         let newest = self.lines().rev().take(LINES_SHOWN);
         let mut lines = Vec::from_iter(newest.map(|(id, line)| ShownLine {
             id,
-            writer: &line.writer,
+            writer: line.alias.as_deref().unwrap_or(id),
             name: &line.name,
             text: &line.text,
-            member: line.member.as_deref(),
+            is_verified: line.member.is_some(),
             is_moderator: line.is_moderator,
         }));
         lines.reverse();
@@ -98,7 +98,7 @@ impl Room {
             is_moderator,
             refusal: refusal.as_ref().map(Refusal::code),
             blocked: Vec::from_iter(blocked.map(|(writer, it)| Blocked {
-                writer,
+                writer: it.alias.as_ref().unwrap_or(writer),
                 name: &it.name,
                 is_banned: it.until_ms.is_none(),
             })),

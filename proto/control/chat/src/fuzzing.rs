@@ -6,7 +6,7 @@ use std::time::Duration;
 use access::gate::{Now, Standing};
 use ledger::room::Action;
 
-use crate::{Message, Room, Writer};
+use crate::{Message, Page, Room, Writer};
 
 /// Reads each line of the input as a moderator's request, and applies the slots that the request sets.
 ///
@@ -25,7 +25,12 @@ pub fn run(input: &[u8]) {
     };
     for message in input.split(|it| *it == b'\n').flat_map(Message::parse) {
         let address = Ipv4Addr::LOCALHOST.into();
-        let writer = Writer::new(&channel, standing.clone(), &message.browser, address);
+        let writer = Writer::new(
+            (&channel, &[7; 32]),
+            standing.clone(),
+            &message.browser,
+            address,
+        );
         let plan = writer.and_then(|it| room.decide(&it, &message.command, false, now));
         for (part, action) in plan.unwrap_or_default() {
             if let Action::Put { slot, value } = action {
@@ -35,4 +40,6 @@ pub fn run(input: &[u8]) {
         }
         assert!(serde_json::to_vec(&room.document(false)).is_ok());
     }
+    let page = serde_json::from_slice::<Page>(input).unwrap_or_else(|_| room.unsaved());
+    assert!(page.lines().count() <= input.len());
 }

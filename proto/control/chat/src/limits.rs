@@ -23,11 +23,20 @@ pub const MESSAGE_BYTES_MAX: usize = 8 << 10;
 /// Lines that readers get.
 pub const LINES_SHOWN: usize = 100;
 
-/// Lines that are kept for an export. The rest of the object's slots is for lines that other edges add meanwhile.
-pub const LINES_KEPT: usize = 3_000;
+/// Lines of a running chat that stay in its shared object, where moderators can act on them. At twice as many, the older ones are saved.
+pub const LINES_KEPT: usize = 1_000;
 
-/// Bytes of the lines that are kept. The oldest lines make room.
-pub const LINE_BYTES_KEPT: usize = 750 << 10;
+/// The same in bytes.
+pub const LINE_BYTES_KEPT: usize = 256 << 10;
+
+/// Lines that wait to be saved, at most. The rest of the object's slots is for lines that other edges add meanwhile.
+pub const UNSAVED_LINES_MAX: usize = 3_500;
+
+/// The same in bytes.
+pub const UNSAVED_BYTES_MAX: usize = 850 << 10;
+
+/// Bytes of the saved lines of one broadcast: about 150,000 short lines. A full chat refuses further lines.
+pub const SAVED_BYTES_MAX: usize = 30 << 20;
 
 /// Muted and banned writers of a channel.
 pub const BLOCKS_MAX: usize = 2_000;
@@ -57,5 +66,6 @@ pub const LINE_RATE: u32 = 50;
 pub const COUNTED_MAX: usize = 20_000;
 
 const _: () = assert!(
-    LINES_KEPT < ledger::limits::SLOTS_MAX && LINE_BYTES_KEPT < ledger::limits::OBJECT_BYTES_MAX
+    UNSAVED_LINES_MAX < ledger::limits::SLOTS_MAX
+        && UNSAVED_BYTES_MAX < ledger::limits::OBJECT_BYTES_MAX
 );

@@ -56,6 +56,24 @@ impl Part {
 }
 
 impl ChatId {
+    /// `CHANNEL/BROADCAST-TAG`: the folder of the chat's pages, and the key of the row that lists them.
+    #[must_use]
+    pub fn path(&self) -> String {
+        format!("{}/{}-{}", self.channel, self.broadcast, self.tag)
+    }
+
+    /// The inverse of [`path`](Self::path).
+    #[must_use]
+    pub fn at_path(path: &str) -> Option<Self> {
+        let (channel, numbers) = path.split_once('/')?;
+        let (broadcast, tag) = numbers.split_once('-')?;
+        Some(Self {
+            channel: channel.parse().ok()?,
+            broadcast: broadcast.parse().ok()?,
+            tag: tag.parse().ok()?,
+        })
+    }
+
     /// The shared object of a part.
     #[must_use]
     pub fn key(&self, part: Part) -> ObjectKey {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::object::{ObjectEvent, ObjectUpdate};
 use model::{SlotName, SlotValue};
 
-use crate::content::{Block, Line, Poll, SLOW, TRIMMED, read, read_count};
+use crate::content::{Block, Line, Poll, REMOVED, SLOW, TRIMMED, read, read_count};
 use crate::decisions::Pacing;
 use crate::objects::Part;
 
@@ -15,6 +15,8 @@ pub struct Room {
     /// Each line with the bytes of its slot, under its ID. The oldest line is first.
     pub(crate) lines: BTreeMap<String, (Line, usize)>,
     pub(crate) line_bytes: usize,
+    /// `LINE` or `LINE:WRITER`, from the slots with the prefix [`REMOVED`].
+    pub(crate) removals: BTreeSet<String>,
     pub(crate) is_trimmed: bool,
     /// The oldest poll is first.
     pub(crate) polls: BTreeMap<String, Poll>,
@@ -51,6 +53,10 @@ impl Room {
         let name = slot.as_str();
         match (part, name.split_once(':')) {
             (Part::Lines, _) if name == TRIMMED => self.is_trimmed = value.is_some(),
+            (Part::Lines, Some((REMOVED, removal))) => {
+                self.removals.remove(removal);
+                self.removals.extend(value.map(|_| removal.to_owned()));
+            }
             (Part::Lines, _) => self.set_line(name, value),
             (Part::Polls, Some(("poll", id))) => replace(&mut self.polls, id, value.and_then(read)),
             (Part::Polls, Some(("count", id))) => {
@@ -81,24 +87,14 @@ impl Room {
                 .map(|poll| self.votes(id, poll).sum::<u64>());
             usize::try_from(votes.unwrap_or(0)).unwrap_or(0)
         });
-        let records = self.lines.len() + self.blocks.len() + 16 * self.polls.len();
+        let records =
+            self.lines.len() + self.removals.len() + self.blocks.len() + 16 * self.polls.len();
         2 * self.line_bytes + 512 * records + 16 * voters.sum::<usize>() + self.pacing.bytes()
     }
 
-    /// All kept lines with their IDs, the oldest first.
-    pub fn lines(&self) -> impl DoubleEndedIterator<Item = (&str, &Line)> {
+    /// The lines that are not saved yet, with their IDs. The oldest is first.
+    pub(crate) fn lines(&self) -> impl DoubleEndedIterator<Item = (&str, &Line)> {
         (self.lines.iter()).map(|(id, (line, _))| (id.as_str(), line))
-    }
-
-    /// Whether old lines were removed to make room.
-    #[must_use]
-    pub const fn is_trimmed(&self) -> bool {
-        self.is_trimmed
-    }
-
-    /// All polls with the votes of their options, the oldest poll first.
-    pub fn polls(&self) -> impl Iterator<Item = (&Poll, Vec<u64>)> {
-        (self.polls.iter()).map(|(id, poll)| (poll, self.votes(id, poll).collect()))
     }
 
     pub(crate) fn votes(&self, id: &str, poll: &Poll) -> impl Iterator<Item = u64> {
@@ -117,7 +113,9 @@ impl Room {
 
     fn clear(&mut self, part: Part) {
         match part {
-            Part::Lines => (self.lines, self.line_bytes, self.is_trimmed) = Default::default(),
+            Part::Lines => {
+                (self.lines, self.line_bytes, self.removals, self.is_trimmed) = Default::default();
+            }
             Part::Polls => (self.polls, self.counts, self.open_polls) = Default::default(),
             Part::Rules => (self.slow_seconds, self.blocks) = Default::default(),
         }

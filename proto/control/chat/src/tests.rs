@@ -4,15 +4,22 @@ use std::time::Duration;
 use access::gate::{Now, Standing};
 use ledger::limits::{OBJECT_BYTES_MAX, SLOTS_MAX};
 use ledger::room::Action;
+use model::object::SlotOp;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::limits::{ADDRESS_BAN, LINES_KEPT, MUTE, TEXT_MAX};
-use crate::{ChatId, Command, Owner, Part, Refusal, Room, Writer};
+use crate::limits::{ADDRESS_BAN, LINES_SHOWN, MUTE, TEXT_MAX};
+use crate::{ChatId, Command, Owner, Page, Part, Refusal, Room, Writer};
 
 fn writer(browser: usize, address: u8, standing: Standing) -> Writer {
     let (browser, address) = (format!("{browser:016}"), Ipv4Addr::new(10, 0, 0, address));
-    Writer::new(&"main".parse().unwrap(), standing, &browser, address.into()).unwrap()
+    Writer::new(
+        (&"main".parse().unwrap(), &[7; 32]),
+        standing,
+        &browser,
+        address.into(),
+    )
+    .unwrap()
 }
 
 fn guest(browser: usize, address: u8) -> Writer {
@@ -52,6 +59,16 @@ impl Room {
         let plan = self.decide(writer, command, false, at(time))?;
         self.apply(&plan);
         Ok(())
+    }
+
+    fn write(&mut self, part: Part, ops: Vec<SlotOp>) {
+        for op in ops {
+            if let SlotOp::Remove { slot } = op {
+                self.set(part, &slot, None);
+            } else if let SlotOp::Set { slot, value } = op {
+                self.set(part, &slot, Some(&value));
+            }
+        }
     }
 
     fn newest(&self) -> String {
@@ -132,29 +149,103 @@ fn an_answer_follows_its_question_although_its_edge_has_a_slower_clock() {
     );
 }
 
-/// Each edge decides eight lines before it learns of any.
+/// Each edge decides eight lines before it learns of any. The leader saves only in the first rounds.
 #[test]
-fn a_long_chat_at_eight_edges_stays_within_the_limits_of_its_object() {
+fn a_long_chat_at_eight_edges_loses_no_line_and_refuses_when_nobody_saves() {
     for text in ["a".to_owned(), "😀".repeat(TEXT_MAX)] {
         let mut rooms = Vec::from_iter((0..8).map(|_| Room::default()));
-        for round in 0..100 {
+        let (mut saved, mut accepted, mut refused) = (Page::default(), 0, 0);
+        for round in 0..140 {
             let now = at(Duration::from_secs(round));
             let mut plan = Vec::new();
             for (edge, room) in rooms.iter_mut().enumerate() {
                 let writer = writer(edge, 0, moderator().standing);
-                plan.extend(
-                    (0..8).flat_map(|_| room.decide(&writer, &say(&text), false, now).unwrap()),
-                );
+                for _ in 0..8 {
+                    match room.decide(&writer, &say(&text), false, now) {
+                        Ok(actions) => plan.extend(actions),
+                        Err(_) => refused += 1,
+                    }
+                }
             }
-            rooms.iter_mut().for_each(|it| it.apply(&plan));
-            let room = &rooms[0];
+            accepted += plan.len();
+            rooms.iter_mut().for_each(|room| room.apply(&plan));
+            let (slots, bytes) = (rooms[0].lines.len(), rooms[0].line_bytes);
             assert!(
-                room.lines.len() < SLOTS_MAX && room.line_bytes < OBJECT_BYTES_MAX,
+                slots < SLOTS_MAX && bytes < OBJECT_BYTES_MAX,
                 "round {round}"
             );
+            if round < 80 && Room::overflows(slots, bytes) {
+                assert_eq!(refused, 0);
+                let page = rooms[0].overflow();
+                rooms
+                    .iter_mut()
+                    .for_each(|room| room.write(Part::Lines, page.leaving(Part::Lines)));
+                assert!(rooms[0].lines.len() >= LINES_SHOWN);
+                saved.extend(page);
+            }
         }
-        assert!(rooms[0].is_trimmed() && (500..LINES_KEPT + 200).contains(&rooms[0].lines.len()));
+        saved.extend(rooms[0].unsaved());
+        assert!(refused > 0 && accepted > 80 * 64);
+        assert_eq!(saved.lines().count(), accepted);
     }
+}
+
+#[test]
+fn removals_and_bans_reach_lines_that_are_saved_already() {
+    let (mut room, now) = (Room::default(), Duration::from_secs(1_000));
+    let mut ids = Vec::new();
+    for (browser, text) in [(1, "spam"), (2, "rude"), (2, "fine")] {
+        room.run(&guest(browser, 1), &say(text), now).unwrap();
+        ids.push(room.newest());
+    }
+    let mut saved = room.unsaved();
+    assert!(!serde_json::to_string(&saved).unwrap().contains("address"));
+    room.write(Part::Lines, saved.leaving(Part::Lines));
+    room.run(&guest(1, 1), &say("more spam"), now).unwrap();
+    let unblock = Command::Unblock(guest(1, 1).public_id());
+    for command in [
+        Command::Ban(room.newest()),
+        Command::Remove(ids.remove(1)),
+        unblock,
+    ] {
+        room.run(&moderator(), &command, now).unwrap();
+    }
+    room.run(&guest(1, 1), &say("sorry"), now).unwrap();
+    saved.extend(room.unsaved());
+    assert!(saved.lines().map(|line| &line.text).eq(["fine", "sorry"]));
+}
+
+#[test]
+fn readers_get_nothing_by_which_they_could_learn_or_test_a_subject() {
+    let standing = Standing {
+        member: Some("amy@example.com".to_owned()),
+        ..Standing::default()
+    };
+    let documents = [1, 2].map(|secret| {
+        let channel = (&"main".parse().unwrap(), &[secret; 32]);
+        let amy = Writer::new(channel, standing.clone(), "", Ipv4Addr::LOCALHOST.into()).unwrap();
+        let mut room = Room::default();
+        room.run(&amy, &say("Hi"), Duration::ZERO).unwrap();
+        let shown = (room.document(false), room.profile(&amy, false, 0));
+        let text = serde_json::to_string(&shown).unwrap();
+        assert!(
+            !text.contains("amy@") && !text.contains(&amy.stored_id()[..8]),
+            "{text}"
+        );
+        text
+    });
+    assert_ne!(documents[0], documents[1]);
+}
+
+#[test]
+fn the_hash_of_an_address_is_forgotten_when_its_ban_ends() {
+    let (mut room, day_ms) = (Room::default(), 1_000 * ADDRESS_BAN.as_secs());
+    room.run(&guest(1, 1), &say("a"), Duration::ZERO).unwrap();
+    room.run(&moderator(), &Command::Ban(room.newest()), Duration::ZERO)
+        .unwrap();
+    assert!(room.forget_addresses(day_ms - 1).is_empty());
+    room.write(Part::Rules, room.forget_addresses(day_ms));
+    assert!(room.blocks.values().map(|block| &block.address).eq([&None]));
 }
 
 proptest! {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 
 use access::channel::ChannelName;
 use access::gate::Standing;
-use access::issued::hash;
+use access::issued::{Hash, hash};
 
 use crate::Refusal;
 use crate::command::one_line;
@@ -16,17 +16,20 @@ const BROWSER_BYTES: std::ops::RangeInclusive<usize> = 16..=128;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Writer {
     pub(crate) id: u64,
+    /// Stands for `id` in all that readers get.
+    pub(crate) alias: u64,
     pub(crate) address: u64,
     pub(crate) standing: Standing,
 }
 
 impl Writer {
     /// `browser` is a random text that the page keeps. `address` is an IPv4 address, or the /64 of an IPv6 address.
+    /// `secret` is the channel's, and keeps others from testing guesses of a member's `sub` or of an address.
     ///
     /// # Errors
     /// The writer is no member, and has sent no usable secret.
     pub fn new(
-        channel: &ChannelName,
+        (channel, secret): (&ChannelName, &Hash),
         standing: Standing,
         browser: &str,
         address: IpAddr,
@@ -45,22 +48,28 @@ impl Writer {
         };
         Ok(Self {
             id,
-            address: digest("address", &address.to_string()),
+            alias: access::pass::pseudonym(secret, &format!("writer {id}")),
+            address: access::pass::pseudonym(secret, &format!("address {address}")),
             standing,
         })
     }
 
-    /// The ID that readers see.
-    pub(crate) fn public_id(&self) -> String {
+    /// The ID in lines and blocks.
+    pub(crate) fn stored_id(&self) -> String {
         format!("{:016x}", self.id)
     }
 
-    /// The name of a member: the token's `name`, or else its `sub`.
+    /// The ID that readers see.
+    pub(crate) fn public_id(&self) -> String {
+        format!("{:016x}", self.alias)
+    }
+
+    /// The name of a member: the token's `name`, or else a number. `sub` is often an email address.
     pub(crate) fn verified_name(&self) -> Option<String> {
-        let member = self.standing.member.as_ref()?;
+        self.standing.member.as_ref()?;
         let name = self.standing.name.as_deref();
         let name = name.and_then(|it| one_line("name", it, usize::MAX).ok());
-        Some(name.unwrap_or_else(|| member.clone()))
+        Some(name.unwrap_or_else(|| format!("#{:06}", self.alias % 1_000_000)))
     }
 
     /// Members and moderators have proved who they are, so their address does not matter.

@@ -7,7 +7,7 @@ use recording::broadcast::{Broadcast, Presence};
 use serde::{Deserialize, Serialize};
 
 use crate::channel::Channel;
-use crate::row::json_table;
+use crate::row::{SecretHash, json_table};
 
 /// The end of a chat on air is rounded up to this time, so that the broadcast's heartbeats rarely reach the edges.
 const ROUNDED_MS: u64 = 600_000;
@@ -24,13 +24,28 @@ pub struct Current {
     pub closes_ms: u64,
     /// The chats of the broadcasts up to this ID are deleted.
     pub erased: u64,
+    /// The key of the hashes that stand for writers and addresses. The chat stays closed until the Raft leader has drawn it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret: Option<SecretHash>,
 }
 
 json_table!(Current, "chats");
 
+/// The pages of one chat that a majority of the origins has stored, under `CHANNEL/BROADCAST-TAG`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Saved {
+    /// The names of the files, which are hashes of their content. The oldest page is first.
+    pub pages: Vec<String>,
+    /// Of all pages together.
+    pub bytes: usize,
+}
+
+json_table!(Saved, "chat-pages");
+
 /// Gives the chat to the channel's newest broadcast, or notes a change of that broadcast.
 pub(crate) fn follow(draft: &mut Draft<'_>, name: &ChannelName, row: &Broadcast) {
-    let erased = draft.get(name.as_str()).map_or(0, |it: Current| it.erased);
+    let Current { erased, secret, .. } = draft.get(name.as_str()).unwrap_or_default();
     let until_ms = row.open_until_ms().filter(|_| row.id.0 > erased);
     let closes_ms = until_ms.map_or(0, |it| match row.presence {
         Presence::OnAir | Presence::Covered => it.saturating_add(ROUNDED_MS - it % ROUNDED_MS),
@@ -41,6 +56,7 @@ pub(crate) fn follow(draft: &mut Draft<'_>, name: &ChannelName, row: &Broadcast)
         tag: row.tag,
         closes_ms,
         erased,
+        secret,
     };
     draft.put(name.as_str(), Some(&current));
 }

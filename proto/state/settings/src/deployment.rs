@@ -64,6 +64,12 @@ pub fn check_room(tables: &Tables, app: &AppName, bytes: usize) -> Result<(), Re
 /// # Errors
 /// The upload is incomplete.
 pub fn deploy(draft: &mut Draft<'_>, app: &AppName, files: &Upload) -> Result<u32, Refusal> {
+    // Such folders in the data folder are the server's own.
+    if app.as_str().starts_with('.') {
+        return Err(Refusal::Invalid(
+            "the name of an application cannot begin with a dot".to_owned(),
+        ));
+    }
     files.require(draft)?;
     let last = draft.get::<Deployment>(app.as_str()).unwrap_or_default();
     let numbers = [&last.current, &last.previous].into_iter().flatten();

@@ -10,7 +10,7 @@ pub struct Chat {
     /// The broadcast's ID.
     pub broadcast: u64,
     pub lines: Vec<ChatLine>,
-    /// Older lines were dropped, because a chat keeps at most 3,000.
+    /// Release 0.5.0 has dropped the oldest lines of this chat.
     pub trimmed: bool,
     pub polls: Vec<Poll>,
 }
@@ -40,25 +40,25 @@ pub struct Poll {
 }
 
 impl Chat {
-    /// The content of a room.
+    /// The content of all pages of a chat.
     #[must_use]
-    pub fn of(broadcast: u64, room: &chat::Room) -> Self {
-        let lines = room.lines().map(|(_, it)| ChatLine {
+    pub fn of(broadcast: u64, page: &chat::Page) -> Self {
+        let lines = page.lines().map(|it| ChatLine {
             at_ms: it.at_ms,
             name: it.name.clone(),
             member: it.member.clone(),
             moderator: it.is_moderator,
             text: it.text.clone(),
         });
-        let polls = room.polls().map(|(it, votes)| Poll {
+        let polls = page.polls().map(|(it, votes)| Poll {
             question: it.question.clone(),
             options: it.options.clone(),
-            votes,
+            votes: votes.clone(),
         });
         Self {
             broadcast,
             lines: lines.collect(),
-            trimmed: room.is_trimmed(),
+            trimmed: page.is_trimmed(),
             polls: polls.collect(),
         }
     }
