@@ -503,7 +503,7 @@ web:
 
 # Scheduled backups, and a restore into a new release. Nothing deletes old backups.
 backup:
-  # When a backup is made, as in a CronJob: "0 3 * * *". It needs admin.existingSecret. Default: never. A CronJob runs
+  # When a backup is made, as in a CronJob: "0 3 * * *". Default: never. A CronJob runs
   # `selvage backup` at the origins' admin port, which then listens on the pod network and requires the admin token.
   # Turning backups on replaces the origins once. `kubectl create job now --from=cronjob/media-selvage-backup` makes a
   # backup at once.
@@ -561,23 +561,21 @@ access:
   # '{"stringData": {"key": "NEW"}}'`. Within about two minutes, edges disconnect the users of the old key, without a
   # restart. To avoid that interruption, first set both keys, one in each line; `helm test` fails while there are two.
   existingSecret: ""
-  # Whether clients on an edge's loopback, such as sidecars and `kubectl port-forward`, need no key. auto:
-  # false in a new installation, unchanged in an upgrade, true if rendered without a cluster.
-  trustLoopback: auto
+  # Whether clients on an edge's loopback need no key. That includes all clients of a sidecar, such as a service mesh's
+  # proxy. auto is the same as false.
+  trustLoopback: false
 
 # The secret by which edges and origins authenticate each other.
 linkSecret:
-  # required, optional (connections without the secret are accepted, too) or disabled. auto: required in a new
-  # installation, unchanged in an upgrade, disabled if rendered without a cluster. To give a running release the secret,
-  # upgrade with optional. Wait until `/selvage status` shows links_without_secret=0 at each origin, and then upgrade
-  # with required. When you move a release from Helm to Argo CD or `helm template`, set its present mode,
-  # existingSecret: media-selvage-link-secret, and access.trustLoopback. The annotations selvage/link-secret and
-  # selvage/trust-loopback of the StatefulSet show the present settings.
+  # required, or optional while a running release gets its secret: connections without the secret are then accepted,
+  # too. auto is required, except that `helm upgrade` takes a release without a secret to optional, and the next
+  # upgrade takes it to required.
   mode: auto
   # Secret with the link secret in its entry "secret". Default: the chart creates media-selvage-link-secret once, and
-  # upgrades, rollbacks and `helm uninstall` leave it as it is. To rotate the secret, put the new and the old one into
-  # the entry, one in each line. Wait two minutes, and remove the old one. No pod restarts. If you change this value,
-  # the two Secrets must have a line in common until all pods are replaced.
+  # upgrades, rollbacks and `helm uninstall` leave it as it is. With Argo CD or `helm template`, a Job fills it. To
+  # rotate the secret, put the new and the old one into the entry, one in each line. Wait two minutes, and remove the
+  # old one. No pod restarts. If you change this value, the two Secrets must have a line in common until all pods are
+  # replaced.
   existingSecret: ""
 
 # Mutual TLS between edges and origins, and between origins. To replace the CA without an interruption, change both
@@ -622,10 +620,10 @@ admin:
   enabled: true
   # Port.
   port: 9352
-  # Secret with the admin token, which each request must then carry. Commands in the pods read it themselves. Without a
-  # token, everybody who may exec or port-forward in the namespace can manage and drain the nodes. To serve the console
-  # as /selvage/admin/ at the public ports, also set edge.config.admin.public. With edge.tls or HTTPS at web.host, the
-  # chart then sets admin.require_tls.
+  # Secret with the admin token, which each request must carry. Commands in the pods read it themselves. Default: the
+  # chart creates media-selvage-admin-token once, like the link secret. To serve the console as /selvage/admin/ at the
+  # public ports, set edge.config.admin.public. With edge.tls or HTTPS at web.host, the chart then sets
+  # admin.require_tls.
   existingSecret: ""
   # Key of the Secret.
   secretKey: token
@@ -635,7 +633,7 @@ admin:
     # in URLs until you set edge.config.http.public_url and edge.encoders.host. Links to traces lead to the forwarded
     # port of the chart's Jaeger, or to edge.config.admin.trace_url; a change of that key replaces all pools.
     enabled: true
-    # Sources in the cluster that can reach it, as in `from` of a NetworkPolicy. They need existingSecret.
+    # Sources in the cluster that can reach it, as in `from` of a NetworkPolicy.
     # Default: only `kubectl port-forward`.
     from: []
 

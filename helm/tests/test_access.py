@@ -37,10 +37,10 @@ def helm_test(rendered):
 
 def test_a_release_has_a_random_key_of_its_own():
     first, second = render(), render(name="another")
-    secret = first.one("Secret")
+    secret = first.one("Secret", "-publish-key")
     name = secret["metadata"]["name"]
     assert re.fullmatch(r"[A-Za-z0-9]{26,}", secret["stringData"]["key"])
-    assert secret["stringData"] != second.one("Secret")["stringData"]
+    assert secret["stringData"] != second.one("Secret", "-publish-key")["stringData"]
     assert toml(first.config("edge"))["access.allow"] == RULE
     assert mounted(first) == name == "demo-selvage-publish-key"
     args, key = helm_test(first)
@@ -50,7 +50,7 @@ def test_a_release_has_a_random_key_of_its_own():
 
 def test_the_key_is_not_replaced_by_upgrades_and_rollbacks(tmp_path):
     """Helm creates hooks anew at each upgrade, so an existing Secret is not rendered."""
-    secret = render().one("Secret")
+    secret = render().one("Secret", "-publish-key")
     notes = secret["metadata"]["annotations"]
     assert notes["helm.sh/hook"] == "pre-install,pre-upgrade"
 
@@ -69,7 +69,7 @@ def test_everybody_may_publish_if_access_is_open():
     rendered = render({"access": {"open": True}})
     lines = toml(rendered.config("edge"))
     assert lines["access.open"] is True and "access.allow" not in lines
-    assert not rendered.of("Secret") and mounted(rendered) is None
+    assert not rendered.of("Secret", "-publish-key") and mounted(rendered) is None
     args, key = helm_test(rendered)
     assert args[3].endswith("/helm-test") and key is None
     assert "KEY" not in rendered.notes
@@ -78,7 +78,7 @@ def test_everybody_may_publish_if_access_is_open():
 def test_an_existing_secret_replaces_the_one_of_the_chart():
     rendered = render({"access": {"existingSecret": "studio"}})
     assert toml(rendered.config("edge"))["access.allow"] == RULE
-    assert not rendered.of("Secret")
+    assert not rendered.of("Secret", "-publish-key")
     assert mounted(rendered) == helm_test(rendered)[1] == "studio"
     assert "get secret studio -o" in rendered.notes
 
@@ -88,7 +88,7 @@ def test_rules_of_the_user_replace_those_of_the_chart():
     own = {"edge": {"config": {"access": {"allow": [{"may": ["publish"], "from": ["10.0.0.0/8"]}]}}}}
     rendered = render(own)
     assert toml(rendered.config("edge"))["access.allow"] == own["edge"]["config"]["access"]["allow"]
-    assert not rendered.of("Secret") and mounted(rendered) is None
+    assert not rendered.of("Secret", "-publish-key") and mounted(rendered) is None
     args, key = helm_test(rendered)
     assert args[:2] == ["so", "get"] and key is None
     assert mounted(render(merged(own, {"access": {"existingSecret": "studio"}}))) == "studio"

@@ -60,7 +60,7 @@ def test_the_keys_of_all_pools_are_checked() -> None:
         assert f"{table}.log.filter is set by the chart" in refusal(nested(f"{table}.log.filter", "debug"))
         assert f"{table}.push is set by the chart" in refusal(nested(f"{table}.push", [{"streams": "live/a"}]))
     assert "edge.config.listen must be a table" in refusal(nested("edge.config.listen", "0.0.0.0:1935"))
-    assert "admin.existingSecret" in refusal(nested("edge.config.admin.public", True))
+    assert "admin.enabled" in refusal(nested("edge.config.admin.public", True) | {"admin": {"enabled": False}})
     assert "apps.configMaps" in refusal(
         merged(nested("origin.config.apps.folder", "/a"), nested("apps.existingClaim", "c"))
     )

@@ -1,4 +1,4 @@
-"""Checks the settings that are strict in new installations and unchanged in upgrades."""
+"""Checks the link secret of new installations, of upgrades, and of renderings without a cluster."""
 
 import json
 import re
@@ -54,7 +54,7 @@ def variables(made: Object) -> set[str]:
 def assert_mounted(rendered: Rendered, secret: str) -> None:
     """Every container finds the file that its variable names."""
     for name, pod in rendered.pods().items():
-        if pod["metadata"]["labels"].get("selvage/tool") == "kubernetes":
+        if pod["metadata"]["labels"].get("selvage/tool") in ("kubernetes", "check"):
             continue
         volumes = {each["name"]: each.get("secret") for each in pod["spec"]["volumes"]}
         for container in pod["spec"].get("initContainers", []) + pod["spec"]["containers"]:
@@ -67,18 +67,17 @@ def assert_mounted(rendered: Rendered, secret: str) -> None:
 
 def unprotected() -> Object:
     """The StatefulSet of a release that was installed without a link secret."""
-    made: Object = render().origins()
+    made: Object = chart.merged(render().origins(), {"metadata": {"annotations": {"selvage/link-secret": "disabled"}}})
     return made
 
 
 def test_a_new_installation_is_strict_and_upgrades_keep_that(helm: Helm) -> None:
     first = helm({})
     secret = first.one("Secret")
-    assert re.fullmatch(r"[A-Za-z0-9]{48}", secret["stringData"]["secret"])
+    assert re.fullmatch(r"[A-Za-z0-9]{32}", secret["stringData"]["secret"])
     assert secret["stringData"] != helm({}).one("Secret")["stringData"]
     assert secret["metadata"]["annotations"]["helm.sh/hook"] == "pre-install,pre-upgrade"
-    assert variables(first.origins()) == {"SECRET_FILE"}
-    assert variables(first.edges()) == {"SECRET_FILE", "TRUST_LOOPBACK"}
+    assert variables(first.origins()) == variables(first.edges()) == {"SECRET_FILE"}
     assert_mounted(first, NAME)
     # The StatefulSet is deleted to resize volumes.
     for workload in (first.origins(), first.edges()):
@@ -87,45 +86,46 @@ def test_a_new_installation_is_strict_and_upgrades_keep_that(helm: Helm) -> None
         assert (again.origins(), again.edges()) == (first.origins(), first.edges())
 
 
-def test_a_running_release_gets_the_secret_only_in_two_steps(helm: Helm) -> None:
-    upgraded = helm({}, unprotected())
-    assert not upgraded.of("Secret")
-    assert (variables(upgraded.origins()), variables(upgraded.edges())) == ({"OPEN"}, set())
+def test_a_running_release_gets_the_secret_in_two_upgrades(helm: Helm) -> None:
     with pytest.raises(ValueError, match="optional first"):
         helm(mode("required"), unprotected())
 
-    optional = helm(mode("optional") | {"origin": {"remove": {"members": [7]}}}, upgraded.origins())
+    optional = helm({"origin": {"remove": {"members": [7]}}}, unprotected())
     assert variables(optional.origins()) == {"SECRET_FILE", "SECRET_OPTIONAL", "OPEN"}
     assert variables(optional.edges()) == {"SECRET_FILE", "SECRET_OPTIONAL"}
     assert optional.of("Job")
     assert_mounted(optional, NAME)
-    assert helm({}, optional.origins()).origins() == optional.origins()
 
-    required = helm(mode("required"), optional.origins(), optional.one("Secret"))
+    def upgraded(replaced_pods: int) -> Rendered:
+        running = optional.origins() | {"status": {"replicas": 3, "updatedReplicas": replaced_pods}}
+        return helm({}, running, optional.one("Secret"))
+
+    assert upgraded(2).origins() == optional.origins()
+    required = upgraded(3)
     assert variables(required.origins()) == variables(required.edges()) == {"SECRET_FILE"}
     assert not required.of("Secret")
-    with pytest.raises(ValueError, match="optional first"):
-        helm(mode("disabled"), required.origins())
 
 
-def test_without_a_cluster_nothing_changes_unless_the_values_say_so() -> None:
+def test_without_a_cluster_a_job_fills_the_secret() -> None:
     plain = render()
-    assert (variables(plain.origins()), variables(plain.edges())) == ({"OPEN"}, set())
-    assert not plain.of("Secret", NAME)
-    assert "Links need no authentication" in plain.notes
-    assert "needs linkSecret.existingSecret" in refusal(mode("required"))
-    assert "needs linkSecret.mode" in refusal(mode("auto", "mine"))
-
-    strict = render(mode("required", "mine") | {"access": {"trustLoopback": False}})
-    assert variables(strict.edges()) == {"SECRET_FILE", "TRUST_LOOPBACK"}
-    assert not strict.of("Secret", NAME)
-    assert "Links need no authentication" not in strict.notes
-    assert_mounted(strict, "mine")
+    assert variables(plain.origins()) == variables(plain.edges()) == {"SECRET_FILE"}
+    assert not {"data", "stringData"} & set(plain.one("Secret", NAME))
+    (filling,) = (pod for name, pod in plain.pods().items() if name.startswith(NAME))
+    assert filling["spec"]["containers"][0]["args"] == ["fill-secret", NAME, "--entry", "secret"]
+    assert_mounted(plain, NAME)
+    assert "Links need no authentication" not in plain.notes
+    assert "Links need no authentication" in render(mode("optional")).notes
+    assert "linkSecret" in refusal(mode("disabled"))
 
 
-def test_values_override_the_defaults_of_a_new_installation(helm: Helm) -> None:
-    own = helm(mode("auto", "mine"))
-    assert not own.of("Secret")
-    assert_mounted(own, "mine")
-    for values in ({"access": {"trustLoopback": True}}, {"edge": {"config": {"access": {"trust_loopback": True}}}}):
-        assert variables(helm(values).edges()) == {"SECRET_FILE"}
+def test_the_check_before_the_first_sync_waits_for_no_secret() -> None:
+    checks = [pod for name, pod in render().pods().items() if "-check" in name]
+    secrets = [volume["secret"] for pod in checks for volume in pod["spec"]["volumes"] if "secret" in volume]
+    assert checks and all(secret["optional"] for secret in secrets)
+
+
+def test_values_override_the_defaults(helm: Helm) -> None:
+    for own in (helm(mode("auto", "mine")), render(mode("auto", "mine"))):
+        assert not own.of("Secret", NAME)
+        assert_mounted(own, "mine")
+    assert variables(helm({"access": {"trustLoopback": True}}).edges()) == {"SECRET_FILE", "TRUST_LOOPBACK"}

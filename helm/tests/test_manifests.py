@@ -25,7 +25,7 @@ WAIVED = {
     "CKV_K8S_26": "the same",
     "CKV_K8S_8": "jobs and tests that end have no liveness",
     "CKV_K8S_35": "helm test presents the publish key in an address, and the image has no shell to read a file",
-    "CKV_K8S_38": "the Jobs that set the number of edges and fill the Secret with the publish key need a token",
+    "CKV_K8S_38": "the Jobs that set the number of edges and fill the Secrets need a token",
     "CKV_K8S_9": "jobs and tests that end have no readiness",
 }
 
@@ -202,10 +202,10 @@ def test_no_other_variable_is_read_as_configuration(case):
                     assert part.split(")")[0] in variables[:index]
 
 
-def test_only_the_publish_key_is_a_rendered_secret():
-    for case in CASES:
-        for each in render(values_of(case), chart=chart.seeing("new")).of("Secret"):
-            assert each["metadata"]["name"].endswith("-publish-key") and list(each["stringData"]) == ["key"]
+def test_no_rendered_secret_has_a_value_that_another_installation_has():
+    first, second = (render(name=name, chart=chart.seeing("new")).of("Secret") for name in ("one", "other"))
+    values = [value for each in first + second for value in each["stringData"].values()]
+    assert len(set(values)) == len(values) == 6
 
 
 @pytest.mark.parametrize("case", CASES)
@@ -237,7 +237,7 @@ def test_the_admin_port_is_reachable_only_on_the_loopback():
             variables = {each["name"]: each.get("value") for each in container["env"]}
             shared = role == "edge" and pod.get("hostNetwork")
             assert variables.get("SELVAGE_ADMIN__LISTEN") == (None if shared else "127.0.0.1:9352"), case
-            assert ("SELVAGE_ADMIN__TOKEN_FILE" in variables) is (case == "everything")
+            assert "SELVAGE_ADMIN__TOKEN_FILE" in variables
         assert "'admin'" not in str([each["spec"].get("ingress") for each in rendered.of("NetworkPolicy")])
     values = values_of("rtmfp-hostnetwork") | {"admin": {"existingSecret": "x"}}
     (container,) = render(values).edges()["spec"]["template"]["spec"]["containers"]

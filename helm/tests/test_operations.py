@@ -123,20 +123,20 @@ def test_all_tools_have_the_labels_and_annotations_and_may_reach_what_they_need(
     assert seen == set(needed)
 
 
-def test_the_admin_port_is_opened_to_other_pods_only_with_a_token() -> None:
+def test_the_admin_port_is_opened_to_other_pods_only_for_backups_and_named_sources() -> None:
     def listens(rendered: Rendered, pool: str) -> str:
         (container,) = spec(rendered, pool)["containers"]
         return next(each["value"] for each in container["env"] if each["name"] == "SELVAGE_ADMIN__LISTEN")
 
     office = {"admin": {"service": {"from": [{"podSelector": {"matchLabels": {"app": "office"}}}]}}}
-    for values, is_open in ((TOKEN, set()), (merged(TOKEN, office), {"edge"}), (BACKUP, {"origin"})):
+    for values, is_open in (({}, set()), (office, {"edge"}), (BACKUP, {"origin"})):
         rendered = render(merged(POOLS, values))
         pools = ("origin", "edge", "ingest", "worker")
         assert {pool for pool in pools if listens(rendered, pool) == "0.0.0.0:9352"} == is_open
         rules = {pool: rendered.one("NetworkPolicy", f"-{pool}")["spec"].get("ingress", []) for pool in pools}
         assert {pool for pool in pools if "'admin'" in str(rules[pool])} == is_open
-    assert "admin.existingSecret" in refusal(office)
-    assert "admin.existingSecret" in refusal({"backup": BACKUP["backup"]})
+    for values in (office, {"backup": BACKUP["backup"]}):
+        assert "needs admin.enabled" in refusal(merged(values, {"admin": {"enabled": False}}))
     assert "port-forward service/demo-selvage-admin 9352 and open" in render().notes
 
 
@@ -167,4 +167,5 @@ def test_without_a_cluster_every_rendering_is_the_same() -> None:
     rendered = render()
     assert rendered == render({"nameOverride": ""})
     assert not rendered.of("Pod") and "helm.sh/hook" not in render({"tools": {"checkConfig": False}}).text
-    assert rendered.one("Role")["rules"][0]["resourceNames"] == [rendered.one("Secret")["metadata"]["name"]]
+    filled = [role["rules"][0]["resourceNames"] for role in rendered.of("Role")]
+    assert filled == [[secret["metadata"]["name"]] for secret in rendered.of("Secret")] and len(filled) == 3

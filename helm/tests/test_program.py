@@ -41,12 +41,14 @@ def running(role, container, text, folder, extra=None):
     """Starts a process. Returns it with the lines of its standard output."""
     config = folder / f"{role}.toml"
     config.write_text(text.replace("/etc/selvage/access/", f"{folder}/"))
-    (folder / "key").write_text("k-7Qm4vT")
+    for name in ("key", "secret", "token"):
+        (folder / name).write_text(f"the {name} of this release")
     args = [config if each == f"/etc/selvage/config/{role}.toml" else each for each in container["args"]]
     replaced = {
         "edge": {"SELVAGE_LISTEN__RTMP": "127.0.0.1:0", "SELVAGE_LISTEN__HTTP": "127.0.0.1:0"},
         "origin": {"SELVAGE_LISTEN": "127.0.0.1:0", "SELVAGE_HTTP": "127.0.0.1:0", "SELVAGE_DATA": str(folder / "data")},
     }[role]
+    replaced |= {"SELVAGE_LINK__SECRET_FILE": str(folder / "secret"), "SELVAGE_ADMIN__TOKEN_FILE": str(folder / "token")}
     # RTMFP and SRT listen without a key of their own.
     listeners = len(re.findall(r"listen\.(?!proxy_protocol)", text)) + 2 if role == "edge" else 2
     if any(each["name"] == "SELVAGE_ADMIN__LISTEN" for each in container["env"]):
@@ -104,7 +106,7 @@ def test_the_program_accepts_the_configuration_of_the_chart(case, role, tmp_path
     extra = {
         each["name"]: each["value"].replace("/etc/selvage/link/", f"{certificates}/")
         for each in container["env"]
-        if each["name"].startswith("SELVAGE_LINK__")
+        if each["name"].startswith("SELVAGE_LINK__TLS")
     }
     if "listen.rtmps" in text:
         extra["SELVAGE_LISTEN__RTMPS"] = "127.0.0.1:0"
@@ -127,9 +129,8 @@ def test_the_program_accepts_configurations_for_more_origins_and_load_balancers(
 
 @pytest.mark.parametrize("mode", ["optional", "required"])
 def test_the_program_accepts_the_link_secret_in_all_pods(mode, tmp_path):
-    values = {"linkSecret": {"mode": mode, "existingSecret": "x"}, "access": {"trustLoopback": False}}
+    values = {"linkSecret": {"mode": mode, "existingSecret": "x"}}
     rendered = render(chart.merged(values_of("single"), values))
-    (tmp_path / "secret").write_text("known to all pods of the release")
     secret = {"SELVAGE_LINK__SECRET_FILE": str(tmp_path / "secret")}
     (origin,), (edge,) = (made["spec"]["template"]["spec"]["containers"] for made in (rendered.origins(), rendered.edges()))
     job = render(chart.merged(values_of("single"), values), chart=chart.seeing("new")).one("Pod")["spec"]["initContainers"][0]
@@ -186,17 +187,13 @@ def called(command, variables, changed):
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.parametrize("token", [False, True], ids=["loopback", "token"])
 @pytest.mark.parametrize("role", ["edge", "origin"])
-def test_probes_status_and_drain_work_in_a_container(role, token, tmp_path):
+def test_probes_status_and_drain_work_in_a_container(role, tmp_path):
     values = {"probes": {"kind": "exec"}, "edge": {"drain": {"preStop": "command"}}}
-    if token:
-        values["admin"] = {"existingSecret": "x"}
-        (tmp_path / "token").write_text("s3cret\n")
     rendered = render(chart.merged(values_of("single"), values))
     made = rendered.edges() if role == "edge" else rendered.origins()
     (container,) = made["spec"]["template"]["spec"]["containers"]
-    extra = {"SELVAGE_ADMIN__TOKEN_FILE": str(tmp_path / "token")} if token else {}
+    extra = {"SELVAGE_ADMIN__TOKEN_FILE": str(tmp_path / "token")}
     with running(role, container, rendered.config(role), tmp_path, extra) as (process, lines):
         at = addresses(lines)
         variables = {"SELVAGE_ADMIN__LISTEN": at["admin"]} | extra
@@ -214,9 +211,8 @@ def test_probes_status_and_drain_work_in_a_container(role, token, tmp_path):
         assert code == (1 if role == "edge" else code), said
         code, said = called(["/selvage", "status", "--json"], variables, {})
         assert code == 0 and json.loads(said), said
-        if token:
-            code, said = called(["/selvage", "drain"], {"SELVAGE_ADMIN__LISTEN": at["admin"]}, {})
-            assert code != 0 and "token" in said
+        code, said = called(["/selvage", "drain"], {"SELVAGE_ADMIN__LISTEN": at["admin"]}, {})
+        assert code != 0 and "token" in said
         drain = container.get("lifecycle", {}).get("preStop", {}).get("exec", {}).get("command", ["/selvage", "drain", "--wait", "20s"])
         assert called(drain, variables, {})[0] == 0
         assert process.wait(timeout=30) == 0, "a drained process without clients must exit"

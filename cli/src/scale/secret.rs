@@ -15,6 +15,9 @@ pub(crate) struct Flags {
     /// The name of the Secret.
     #[arg(value_parser = name)]
     secret: String,
+    /// The entry of the Secret that gets the key.
+    #[arg(long, value_name = "NAME", default_value = "key")]
+    entry: String,
 }
 
 fn name(text: &str) -> Result<String, &'static str> {
@@ -30,8 +33,8 @@ pub(crate) fn main(flags: &Flags) -> ExitCode {
             node::admin::new_key().map_err(Failure::Unhealthy)?,
         );
         let fill = |secret: &Value| {
-            let is_empty = secret["data"]["key"].is_null();
-            is_empty.then(|| json!({"stringData": {"key": key}}))
+            let is_empty = secret["data"][&flags.entry].is_null();
+            is_empty.then(|| json!({"stringData": {&flags.entry: key}}))
         };
         let path = api.path("api/v1", &format!("secrets/{}", flags.secret));
         api.update(&path, fill).await?;

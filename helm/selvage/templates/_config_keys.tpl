@@ -73,8 +73,8 @@ apps.folder: apps.configMaps or apps.existingClaim
 {{- fail (printf "%s.%s is set by the chart: use the value %s." $where $key $instead) -}}
 {{- end -}}
 {{- end -}}
-{{- if and (dig "admin" "public" false ($table | default dict)) (not (and $v.admin.enabled $v.admin.existingSecret)) -}}
-{{- fail (printf "%s.admin.public needs admin.enabled and admin.existingSecret: a Secret with the admin token." $where) -}}
+{{- if and (dig "admin" "public" false ($table | default dict)) (not $v.admin.enabled) -}}
+{{- fail (printf "%s.admin.public needs admin.enabled." $where) -}}
 {{- end -}}
 {{- end -}}
 {{- end }}

@@ -262,8 +262,8 @@ cluster:
 
 {{/*
 Whether pods of a role have an admin port. It is on the loopback and set by variables, which `selvage
-status` and `selvage drain` read as well. With hostNetwork the loopback is that of the node, so a token
-is required. Takes (list $ "edge"), returns "true" or nothing.
+status` and `selvage drain` read as well. With hostNetwork the port would take a port of the node, so it is
+only opened for an operator's own token. Takes (list $ "edge"), returns "true" or nothing.
 */}}
 {{- define "selvage.admin" -}}
 {{- $values := (index . 0).Values -}}
@@ -298,14 +298,14 @@ true
 {{- if and (eq $role "origin") (not $root.Values.linkTLS.enabled) (ne (include "selvage.secretMode" $root) "required") }}
 - {name: SELVAGE_LINK__OPEN, value: "true"}
 {{- end }}
-{{- if and (eq $role "edge") (eq (include "selvage.trustLoopback" $root) "false") }}
-- {name: SELVAGE_ACCESS__TRUST_LOOPBACK, value: "false"}
+{{- if and (eq $role "edge") (eq (toString $root.Values.access.trustLoopback) "true") }}
+- {name: SELVAGE_ACCESS__TRUST_LOOPBACK, value: "true"}
 {{- end }}
 {{- if include "selvage.admin" . }}
 - {name: SELVAGE_ADMIN__LISTEN, value: "{{ include "selvage.adminIsOpen" . | empty | ternary "127.0.0.1" $root.Values.listenAddress }}:{{ $root.Values.admin.port }}"}
-{{- if $root.Values.admin.existingSecret }}
-- {name: SELVAGE_ADMIN__TOKEN_FILE, value: /etc/selvage/admin/{{ $root.Values.admin.secretKey }}}
 {{- end }}
+{{- if $root.Values.admin.enabled }}
+- {name: SELVAGE_ADMIN__TOKEN_FILE, value: /etc/selvage/admin/{{ $root.Values.admin.secretKey }}}
 {{- end }}
 {{- /* If the admin API is at the public ports and they have TLS, plain HTTP refuses the token. */}}
 {{- $admin := $root.Values.edge.config.admin | default dict }}
@@ -332,11 +332,8 @@ The secret and the certificates of links, as variables, so that `selvage cluster
 too.
 */}}
 {{- define "selvage.linkEnv" -}}
-{{- $mode := include "selvage.secretMode" . -}}
-{{- if ne $mode "disabled" }}
 - {name: SELVAGE_LINK__SECRET_FILE, value: /etc/selvage/link-secret/secret}
-{{- end }}
-{{- if eq $mode "optional" }}
+{{- if eq (include "selvage.secretMode" .) "optional" }}
 - {name: SELVAGE_LINK__SECRET_OPTIONAL, value: "true"}
 {{- end }}
 {{- if .Values.linkTLS.enabled }}
@@ -348,10 +345,8 @@ too.
 {{- end }}
 
 {{/* The mounts of these files. */}}
-{{- define "selvage.linkMounts" -}}
-{{- if include "selvage.sharedSecret" . }}
+{{- define "selvage.linkMounts" }}
 - {name: link-secret, mountPath: /etc/selvage/link-secret, readOnly: true}
-{{- end }}
 {{- if .Values.linkTLS.enabled }}
 - {name: link, mountPath: /etc/selvage/link, readOnly: true}
 {{- end }}
@@ -359,11 +354,9 @@ too.
 
 {{/* Their volumes. Takes (list $ "edge"). */}}
 {{- define "selvage.linkVolumes" -}}
-{{- $root := index . 0 -}}
-{{- with include "selvage.sharedSecret" $root }}
+{{- $root := index . 0 }}
 - name: link-secret
-  secret: {secretName: {{ . }}, defaultMode: 0440, items: [{key: secret, path: secret}]}
-{{- end }}
+  secret: {secretName: {{ include "selvage.sharedSecret" $root }}, defaultMode: 0440, items: [{key: secret, path: secret}]}
 {{- if $root.Values.linkTLS.enabled }}
 - name: link
   secret: {secretName: {{ include "selvage.linkSecret" . }}, defaultMode: 0440}
@@ -416,7 +409,7 @@ readinessProbe:
 {{- $root := index . 0 -}}
 - {name: config, mountPath: /etc/selvage/config, readOnly: true}
 {{- include "selvage.linkMounts" $root }}
-{{- if and $root.Values.admin.enabled $root.Values.admin.existingSecret }}
+{{- if $root.Values.admin.enabled }}
 - {name: admin, mountPath: /etc/selvage/admin, readOnly: true}
 {{- end }}
 {{- end }}
@@ -448,10 +441,10 @@ resources:
 - name: config
   configMap: {name: {{ include "selvage.configName" (list $root (last .)) }}}
 {{- include "selvage.linkVolumes" . }}
-{{- if and $root.Values.admin.enabled $root.Values.admin.existingSecret }}
+{{- if $root.Values.admin.enabled }}
 - name: admin
   secret:
-    secretName: {{ $root.Values.admin.existingSecret }}
+    secretName: {{ include "selvage.adminSecret" $root }}
     defaultMode: 0440
     items: [{key: {{ $root.Values.admin.secretKey }}, path: {{ $root.Values.admin.secretKey }}}]
 {{- end }}

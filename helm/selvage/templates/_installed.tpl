@@ -1,11 +1,6 @@
 {{/*
-Settings that are strict in new installations, while upgrades keep what the release has. The workloads record
-them in annotations, which a rollback sets back, too.
-*/}}
-
-{{/*
 What is installed, as YAML. `state` is one of:
-  running   the release has workloads; `linkSecret` and `trustLoopback` are their settings
+  running   the release has workloads; `linkSecret` is their mode, and `isReplaced` says that all pods have that mode
   new       it has none
   unknown   the chart is rendered without a cluster, as by `helm template` and Argo CD
 .Release.IsInstall cannot tell these apart: it is always true without a cluster.
@@ -17,36 +12,31 @@ What is installed, as YAML. `state` is one of:
 {{- if $found -}}
 state: running
 linkSecret: {{ index $found.metadata.annotations "selvage/link-secret" | required "upgrade to the previous version of the chart first." }}
-trustLoopback: {{ index $found.metadata.annotations "selvage/trust-loopback" | quote }}
+isReplaced: {{ eq (dig "status" "updatedReplicas" 0 $found | int) (dig "status" "replicas" -1 $found | int) }}
 {{- /* A cluster answers with a list even if it is empty. */ -}}
 {{- else if lookup "apps/v1" "StatefulSet" .Release.Namespace "" -}}
-{state: new, linkSecret: required, trustLoopback: "false"}
+{state: new, linkSecret: required}
 {{- else -}}
-{state: unknown, linkSecret: disabled, trustLoopback: "true"}
+{state: unknown, linkSecret: required}
 {{- end -}}
 {{- end }}
 
-{{/* required, optional or disabled. */}}
+{{/*
+required or optional. Pods without the secret cannot connect to pods that require it, so a release that an earlier chart has
+installed with the mode `disabled` gets there in two upgrades.
+*/}}
 {{- define "selvage.secretMode" -}}
-{{- $mode := .Values.linkSecret.mode -}}
-{{- if eq $mode "auto" }}{{ (include "selvage.installed" . | fromYaml).linkSecret }}{{ else }}{{ $mode }}{{ end -}}
+{{- $installed := include "selvage.installed" . | fromYaml -}}
+{{- if ne .Values.linkSecret.mode "auto" -}}
+{{ .Values.linkSecret.mode }}
+{{- else if or (eq $installed.linkSecret "required") (and (eq $installed.linkSecret "optional") $installed.isReplaced) -}}
+required
+{{- else -}}
+optional
+{{- end -}}
 {{- end }}
 
-{{/* "true" or "false". */}}
-{{- define "selvage.trustLoopback" -}}
-{{- $value := .Values.access.trustLoopback -}}
-{{- $value = dig "trust_loopback" $value (.Values.edge.config.access | default dict) | toString -}}
-{{- if eq $value "auto" }}{{ (include "selvage.installed" . | fromYaml).trustLoopback }}{{ else }}{{ $value }}{{ end -}}
-{{- end }}
-
+{{/* The annotation in which the workloads record their mode. A rollback sets it back, too. */}}
 {{- define "selvage.recorded" -}}
 selvage/link-secret: {{ include "selvage.secretMode" . }}
-selvage/trust-loopback: {{ include "selvage.trustLoopback" . | quote }}
-{{- end }}
-
-{{/* The Secret with the link secret, or nothing if links use none. */}}
-{{- define "selvage.sharedSecret" -}}
-{{- if ne (include "selvage.secretMode" .) "disabled" -}}
-{{- .Values.linkSecret.existingSecret | default (printf "%s-link-secret" (include "selvage.fullname" .)) -}}
-{{- end -}}
 {{- end }}

@@ -30,17 +30,8 @@ combination renders nothing.
 {{- fail "linkTLS.enabled needs linkTLS.origin.existingSecret and linkTLS.edge.existingSecret, or linkTLS.certManager.enabled." -}}
 {{- end -}}
 {{- end -}}
-{{- $installed := include "selvage.installed" . | fromYaml -}}
-{{- $mode := include "selvage.secretMode" . -}}
-{{- $secret := $v.linkSecret -}}
-{{- if and (eq $installed.state "running") (eq (list $installed.linkSecret $mode | sortAlpha | join " ") "disabled required") -}}
-{{- fail (printf "linkSecret.mode cannot change from %s to %s in one upgrade: old and new pods could not connect. Upgrade with linkSecret.mode=optional first, and wait until all pods are replaced." $installed.linkSecret $mode) -}}
-{{- end -}}
-{{- if and (eq $installed.state "unknown") (ne $mode "disabled") (not $secret.existingSecret) -}}
-{{- fail "linkSecret.mode needs linkSecret.existingSecret if the chart is rendered without a cluster: each rendering would create another secret." -}}
-{{- end -}}
-{{- if and $secret.existingSecret (eq $mode "disabled") (ne $secret.mode "disabled") -}}
-{{- fail "linkSecret.existingSecret needs linkSecret.mode here: required for a new installation, optional for a running release without a secret." -}}
+{{- if and (eq (include "selvage.installed" . | fromYaml).linkSecret "disabled") (eq $v.linkSecret.mode "required") -}}
+{{- fail "linkSecret.mode cannot change from disabled to required in one upgrade: old and new pods could not connect. Upgrade with linkSecret.mode=optional first, and wait until all pods are replaced." -}}
 {{- end -}}
 {{- if and (eq $v.edge.drain.preStop "command") (not (include "selvage.admin" (list . "edge"))) -}}
 {{- fail "edge.drain.preStop command needs admin.enabled, and with edge.hostNetwork also admin.existingSecret: a Secret whose key admin.secretKey is the token of operators." -}}
@@ -167,7 +158,6 @@ combination renders nothing.
 
 {{- define "selvage.refuseWebAndBackup" -}}
 {{- $v := .Values -}}
-{{- $hasToken := and $v.admin.enabled $v.admin.existingSecret -}}
 {{- if include "selvage.publicUrl" . -}}
 {{- if not $v.web.host -}}
 {{- fail "web.ingress and web.httpRoute need web.host." -}}
@@ -182,12 +172,12 @@ combination renders nothing.
 {{- fail "web.httpRoute needs parentRefs." -}}
 {{- end -}}
 {{- end -}}
-{{- if and $v.admin.service.from (or (not $hasToken) $v.edge.hostNetwork) -}}
-{{- fail "admin.service.from needs admin.enabled and admin.existingSecret, and edges that are not on their node's network." -}}
+{{- if and $v.admin.service.from (or (not $v.admin.enabled) $v.edge.hostNetwork) -}}
+{{- fail "admin.service.from needs admin.enabled, and edges that are not on their node's network." -}}
 {{- end -}}
 {{- $backup := $v.backup -}}
-{{- if and $backup.schedule (not $hasToken) -}}
-{{- fail "backup.schedule needs admin.enabled and admin.existingSecret: a Secret with the admin token." -}}
+{{- if and $backup.schedule (not $v.admin.enabled) -}}
+{{- fail "backup.schedule needs admin.enabled." -}}
 {{- end -}}
 {{- if and $backup.schedule (not (hasSuffix "/" ($backup.to | default ""))) -}}
 {{- fail "backup.schedule needs a folder in backup.to, with a slash at its end: s3://BUCKET/PREFIX/, or /backup/ with backup.existingClaim." -}}
@@ -210,6 +200,7 @@ combination renders nothing.
 {{- $isMade := dict "config" true "tls" $v.edge.tls.certManager.enabled "link" $v.linkTLS.certManager.enabled -}}
 {{- $_ := set $isMade "access" (not $v.access.existingSecret) -}}
 {{- $_ = set $isMade "link-secret" (not $v.linkSecret.existingSecret) -}}
+{{- $_ = set $isMade "admin" (not $v.admin.existingSecret) -}}
 {{- $needed := list -}}
 {{- range $pod.volumes -}}
 {{- if not (index $isMade .name) -}}

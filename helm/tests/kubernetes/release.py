@@ -102,8 +102,11 @@ class Release:
         return self.get("services", service)["spec"]["clusterIP"]
 
     def key(self) -> str:
-        template = "go-template={{.data.key | base64decode}}"
-        return self.kubectl("get", "secret", f"{NAME}-publish-key", "-o", template).stdout
+        return self.secret("publish-key", "key")
+
+    def secret(self, name: str, entry: str) -> str:
+        template = "go-template={{.data." + entry + " | base64decode}}"
+        return self.kubectl("get", "secret", f"{NAME}-{name}", "-o", template).stdout
 
     def metrics(self, edge: str) -> str:
         address = self.cluster.api(f"{self.path('pods')}/{edge}")["status"]["podIP"]

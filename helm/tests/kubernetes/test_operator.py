@@ -17,8 +17,9 @@ from release import NAME, ONE_ORIGIN, RESOURCES, SMALL, Release
 Object = dict[str, Any]
 
 
-def get(url: str) -> bytes:
-    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url, timeout=60) as answer:
+def get(url: str, headers: dict[str, str] | None = None) -> bytes:
+    request = urllib.request.Request(url, headers=headers or {})
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as answer:
         return answer.read()
 
 
@@ -46,12 +47,13 @@ def test_a_typo_changes_nothing_and_the_console_is_reached_as_the_notes_say(rele
     assert not old & set(release.pods("edge"))
     encoder.assert_running()
 
-    (line,) = (it for it in release.helm("get", "notes", "media").stdout.splitlines() if f"{NAME}-admin" in it)
+    (line,) = (it for it in release.helm("get", "notes", "media").stdout.splitlines() if f"service/{NAME}-admin" in it)
     command, console = line.strip().split(" and open ")
     forward = clients.start("forward", *command.split(), "1935")
     until("the ports are forwarded", lambda: forward.assert_running() or ":1935" in forward.out.read_text())
     assert b"<title>" in get(console)
-    edges = json.loads(get(f"{console}api/v1/nodes"))["edges"]
+    token = release.secret("admin-token", "token")
+    edges = json.loads(get(f"{console}api/v1/nodes", {"Authorization": f"Bearer {token}"}))["edges"]
     assert {(it["public_url"], it["rtmp_port"]) for it in edges} == {(None, 1935)}
     assert b"#EXTM3U" in get("http://localhost:1935/live/a/index.m3u8")
 
@@ -70,8 +72,8 @@ def test_a_second_kubectl_apply_keeps_the_key_and_the_encoder(release: Release, 
     encoder, player = clients.encode(f"rtmp://{edge}/live/a?key={key}"), clients.play(f"rtmp://{edge}/live/a")
     player.until_more()
     apply({"tools": {"podLabels": {"run": "second"}}})
-    # Each time, one Job for the key, and the checks of the edges and the origin.
-    until("all Jobs are done", lambda: [it["status"].get("succeeded") for it in release.all("jobs")] == [1] * 6)
+    # Each time, one Job for each of the three Secrets, and the checks of the edges and the origin.
+    until("all Jobs are done", lambda: [it["status"].get("succeeded") for it in release.all("jobs")] == [1] * 10)
     assert release.key() == key and len(key) >= 26
     encoder.assert_running()
 

@@ -1,4 +1,4 @@
-{{/* The only Jobs with a Kubernetes token: they set the number of edges, or fill the Secret with the publish key. */}}
+{{/* The only Jobs with a Kubernetes token: they set the number of edges, or fill a Secret with a random value. */}}
 
 {{/* An account with a Role. Takes (list $ name rules). */}}
 {{- define "selvage.kubernetesAccount" -}}

@@ -41,7 +41,7 @@ spec:
           {{- include "selvage.archiveVolume" . | nindent 10 }}
           - name: admin
             secret:
-              secretName: {{ .Values.admin.existingSecret }}
+              secretName: {{ include "selvage.adminSecret" . }}
               defaultMode: 0440
               items: [{key: {{ .Values.admin.secretKey }}, path: token}]
 {{- end }}

@@ -6,6 +6,7 @@ Without a cluster, every workload is checked. Argo CD runs these hooks before ea
 {{- $state := (include "selvage.installed" . | fromYaml).state -}}
 {{- $isUnknown := eq $state "unknown" -}}
 {{- if and .Values.tools.checkConfig (ne $state "new") -}}
+{{- $isGenerated := dict "link-secret" (not .Values.linkSecret.existingSecret) "admin" (not .Values.admin.existingSecret) -}}
 {{- $configs := dict -}}
 {{- $workloads := list -}}
 {{- range $file := list "edge/configmap" "edge/deployment" "origin/configmap" "origin/statefulset" -}}
@@ -31,6 +32,10 @@ Without a cluster, every workload is checked. Argo CD runs these hooks before ea
 {{- range $pod.volumes -}}
 {{- if eq .name "config" -}}
 {{- $item := dict "path" $file "fieldRef" (dict "fieldPath" "metadata.annotations['selvage/config']") -}}
+{{- $volumes = append $volumes (dict "name" .name "downwardAPI" (dict "items" (list $item))) -}}
+{{- /* Without a cluster, Jobs fill the chart's Secrets only after the check. Any long text can stand in for them. */ -}}
+{{- else if and $isUnknown (index $isGenerated .name) -}}
+{{- $item := dict "path" (first .secret.items).path "fieldRef" (dict "fieldPath" "metadata.uid") -}}
 {{- $volumes = append $volumes (dict "name" .name "downwardAPI" (dict "items" (list $item))) -}}
 {{- /* A claim may be attached to another node. */ -}}
 {{- else if or .persistentVolumeClaim .ephemeral -}}

@@ -1,0 +1,3 @@
+{{- if and .Values.admin.enabled (not .Values.admin.existingSecret) -}}
+{{ include "selvage.generatedSecret" (list . (include "selvage.adminSecret" .) .Values.admin.secretKey "origin") }}
+{{- end }}
