@@ -14,13 +14,14 @@ x-selvage: &selvage
   security_opt: ["no-new-privileges:true"]
   # Longer than drain_grace.
   stop_grace_period: 45s
+  # The origin generates the link secret and the admin token in selvage-data. The edge and commands find them there.
+  working_dir: /var/lib/selvage
 
 x-environment: &environment
   SELVAGE_ADMIN__LISTEN: 127.0.0.1:9352
   SELVAGE_TRACE__ENDPOINT: http://jaeger:4317
 
 services:
-  # Its port is not published: whoever reaches it controls the cluster.
   origin:
     <<: *selvage
     build: {context: ., dockerfile: helm/image/Containerfile}
@@ -37,10 +38,8 @@ services:
     # The origin's build makes the image.
     pull_policy: never
     command: [edge, --id, edge-0, --origins, "origin:9350"]
-    environment:
-      <<: *environment
-      # Some port forwarders make every client look local.
-      SELVAGE_ACCESS__TRUST_LOOPBACK: "false"
+    environment: *environment
+    volumes: ["data:/var/lib/selvage:ro"]
     ports: ["1935:1935/tcp", "1935:1935/udp"]
     depends_on:
       origin: {condition: service_healthy}

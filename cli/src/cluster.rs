@@ -108,7 +108,8 @@ pub(crate) struct OriginArgs {
     /// Address of any origin of the cluster.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9350")]
     origin: Address,
-    /// File with the secret of the cluster, as in `link.secret_file`.
+    /// File with the secret of the cluster, as in `link.secret_file` [default: without TLS, link.secret in selvage-data or
+    /// /etc/selvage].
     #[arg(
         long,
         env = "SELVAGE_LINK__SECRET_FILE",
@@ -474,6 +475,8 @@ impl OriginArgs {
         let loaded = files.load().map_err(|error| wrong(chain(&error)))?;
         let tls = loaded.map(|mutual| mutual.client);
         let secret_file = path_of("--secret-file", self.secret_file.as_ref()).map_err(wrong)?;
+        let mut defaults = node::secrets::LINK_SECRET.files().filter(|_| tls.is_none());
+        let secret_file = secret_file.or_else(|| defaults.next());
         let settings = Settings {
             secret_file: secret_file.map(SecretFile::new),
             secret_optional: self.secret_optional,

@@ -113,7 +113,9 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     let scratch = tempfile::tempdir()?;
     let logs = flags.data.as_deref().unwrap_or(scratch.path());
     let file = flags.origin_config.clone().unwrap_or_default();
-    let loaded = Sources::new().file(file).load::<origin::Config>()?;
+    let sources = Sources::new().file(file);
+    let sources = sources.or_default("record.streams", NO_STREAMS);
+    let loaded = sources.load::<origin::Config>()?;
     refuse_own_keys(
         &loaded,
         &[
@@ -201,6 +203,9 @@ fn with(all: &Drain) -> Drain {
     one
 }
 
+/// A trial records a stream only if its publisher asks for that, and then plays the recording by the stream's name.
+const NO_STREAMS: [&str; 0] = [];
+
 /// How long clients may take to disconnect at the end.
 const GRACE: Duration = Duration::from_secs(2);
 
@@ -215,6 +220,8 @@ impl Flags {
         // A configuration is valid only with origins. Those of this process replace them.
         let sources = Sources::new()
             .file(file)
+            .or_default("access.trust_loopback", self.bind.is_loopback())
+            .or_default("play.live_only", NO_STREAMS)
             .flag("origins", "--origins", ["127.0.0.1:9350"]);
         let loaded = sources.load::<edge::Config>()?;
         refuse_own_keys(&loaded, &["id", "listen", "admin.listen", "log"])?;
@@ -247,7 +254,7 @@ impl Flags {
             None => config.access.open |= is_free("access"),
         }
         if self.bind.is_loopback() {
-            // On other addresses the admin port needs a token.
+            config.admin.is_open = true;
             config.admin.listen = Some(self.listen(self.admin_port.unwrap_or(9352), index)?);
             // All clients have the address of this machine.
             if is_free("limits.connections_per_address") {

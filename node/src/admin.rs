@@ -53,9 +53,9 @@ pub struct Settings {
     /// The HTTP address of the admin port. Without an address, the node has no admin port. With port 0, the system
     /// chooses a free port.
     pub listen: Option<SocketAddr>,
-    /// A file with the admin token, which each request must carry. Required with `admin.public`, or if `admin.listen` is not a
-    /// loopback address. `selvage serve` uses `admin.token` in its data folder, and creates that file at its first start. Without a
-    /// token, the port refuses requests from other websites, requests with a proxy's headers, and host names other than `localhost`.
+    /// A file with the admin token, which each request must carry. Required with `admin.public`. Without this key, an edge or an origin
+    /// uses `selvage-data/admin.token` or `/etc/selvage/admin.token`, and generates the first file if it can read neither.
+    /// `selvage serve` generates `admin.token` in its data folder.
     #[serde(deserialize_with = "crate::config::secret_file")]
     pub token_file: Option<PathBuf>,
     /// A file with a second token, which may only read the [API](docs/api.md). Needs `admin.token_file`. A reader with this token
@@ -70,9 +70,17 @@ pub struct Settings {
     pub require_tls: bool,
     /// The URL of Jaeger's web pages, for links in the console. Only edges use this key.
     pub trace_url: Option<String>,
+    /// Whether programs on this machine need no token. Only `selvage dev` sets it, and no configuration can.
+    #[serde(skip)]
+    pub is_open: bool,
 }
 
 impl Settings {
+    /// Whether there is a port, but no file with its token.
+    pub(crate) const fn lacks_token(&self) -> bool {
+        self.listen.is_some() && self.token_file.is_none()
+    }
+
     /// Reads the tokens.
     ///
     /// # Errors
@@ -173,14 +181,7 @@ impl Validate for Settings {
         if let Some(url) = &self.trace_url {
             crate::config::check_web_address("trace_url", url)?;
         }
-        let open = self.listen.filter(|addr| !addr.ip().is_loopback());
-        match open {
-            Some(addr) if self.token_file.is_none() => {
-                let expected = "a loopback address, unless admin.token_file is set";
-                Err(Invalid::new("listen", addr, expected))
-            }
-            Some(_) | None => Ok(()),
-        }
+        Ok(())
     }
 }
 
@@ -251,25 +252,6 @@ fn token_of(key: &'static str, path: &Path) -> Result<Secret, Error> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn who_listens_to_all_needs_a_token() {
-        let open = Settings {
-            listen: Some(([0, 0, 0, 0], 9090).into()),
-            ..Settings::default()
-        };
-        assert_eq!(open.validate().unwrap_err().key, "listen");
-        let guarded = Settings {
-            token_file: Some("/token".into()),
-            ..open
-        };
-        guarded.validate().unwrap();
-        let near = Settings {
-            listen: Some(([127, 0, 0, 1], 9090).into()),
-            ..Settings::default()
-        };
-        near.validate().unwrap();
-    }
 
     #[test]
     fn a_token_is_a_line_of_a_small_file() {

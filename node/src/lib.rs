@@ -30,6 +30,7 @@
 //! | [`tls`] | certificates that are replaced at run time |
 //! | [`certificate`] | a self-signed certificate for development, kept on disk |
 //! | [`admin`] | the settings and tokens of the interface for operators |
+//! | [`secrets`] | the link secret and the admin token, where the configuration names none |
 //! | [`health`] | health for orchestrators |
 //! | [`http`] | the HTTP server and the HTTP client |
 //! | [`problems`](mod@problems) | the problems and events of this node |
@@ -108,6 +109,7 @@ pub mod random;
 pub mod rate;
 pub mod reload;
 pub mod resolve;
+pub mod secrets;
 pub mod shutdown;
 pub mod task;
 pub mod telemetry;

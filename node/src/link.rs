@@ -90,12 +90,13 @@ pub struct Settings {
     pub tls: Tls,
     /// A file with the [secret](docs/clustering.md#the-link-secret) that all edges and origins share. The file has up to four secrets
     /// of at least 16 characters, one in each line; `#` begins a comment. Two nodes connect if they have a line in common. Changes
-    /// apply to new connections within a second.
+    /// apply to new connections within a second. Without this key and without `link.tls`, a node uses `selvage-data/link.secret` or
+    /// `/etc/selvage/link.secret`, and generates the first file if it can read neither.
     pub secret_file: Option<SecretFile>,
-    /// Whether this node also connects with nodes that have no secret. Use this key while you [introduce the
+    /// Whether this node also connects with nodes in private networks that have no secret. Use this key only while you [introduce the
     /// secret](docs/clustering.md#introduce-the-link-secret) into a running cluster.
     pub secret_optional: bool,
-    /// Whether an origin accepts nodes at public IP addresses that have neither the secret nor a certificate.
+    /// Whether `link.secret_optional` also applies to nodes at public IP addresses.
     pub open: bool,
     /// Used if a TCP connection cannot be made directly. The process sets it, not the configuration.
     #[serde(skip)]
@@ -111,11 +112,17 @@ impl Settings {
         self.secret_file.as_ref().map_or(Ok(()), SecretFile::check)
     }
 
+    /// Whether nothing is set by which nodes could authenticate each other.
+    pub(crate) const fn lacks_secret(&self) -> bool {
+        self.secret_file.is_none() && self.tls.ca.is_none()
+    }
+
+    /// Only `secret_optional` admits a peer that proves nothing.
     const fn policy(&self) -> Policy {
-        if self.secret_file.is_some() && !self.secret_optional {
-            Policy::Nobody
-        } else if self.tls.ca.is_some() {
+        if self.tls.ca.is_some() && (self.secret_file.is_none() || self.secret_optional) {
             Policy::Certified
+        } else if !self.secret_optional {
+            Policy::Nobody
         } else if self.open {
             Policy::Everybody
         } else {
@@ -153,8 +160,7 @@ impl crate::config::Validate for Settings {
             return Err(Invalid::new("secret_optional", true, expected));
         }
         if self.open && self.policy() == Policy::Nobody {
-            let expected =
-                "false together with link.secret_file, unless link.secret_optional is set";
+            let expected = "false, unless link.secret_optional is set";
             return Err(Invalid::new("open", true, expected));
         }
         // RFC 9113, 6.5.2: SETTINGS_MAX_FRAME_SIZE and SETTINGS_INITIAL_WINDOW_SIZE.

@@ -42,7 +42,10 @@ async fn spans_reach_the_collector_before_the_process_ends() {
     let collector = Router::new()
         .route(EXPORT, post(export))
         .layer(Extension(received.clone()));
-    let listener = Listener::tcp(([127, 0, 0, 1], 0).into()).await.unwrap();
+    let listener = Listener::tcp(([127, 0, 0, 1], 0).into())
+        .await
+        .unwrap()
+        .unguarded();
     let endpoint = format!("http://{listener}");
     let serving = link::server(&link::Settings::default())
         .add_routes(tonic::service::Routes::from(collector))

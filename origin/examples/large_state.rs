@@ -177,7 +177,12 @@ async fn main() {
     let megabytes: usize = megabytes.parse().unwrap();
     let seconds = Duration::from_secs(seconds.parse().unwrap());
     // As edges connect: their windows hold many large writes.
-    let link = node::link::connect_tls(&at.parse().unwrap(), &Settings::default(), None);
+    let file = node::secrets::LINK_SECRET.files().next();
+    let settings = Settings {
+        secret_file: file.map(node::link::SecretFile::new),
+        ..Settings::default()
+    };
+    let link = node::link::connect_tls(&at.parse().unwrap(), &settings, None);
     let mut client = SharedClient::new(link.unwrap())
         .max_decoding_message_size(GRPC_MESSAGE_MAX)
         .max_encoding_message_size(GRPC_MESSAGE_MAX);

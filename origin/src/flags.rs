@@ -1,6 +1,6 @@
 //! The command `selvage origin`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub struct Flags {
     /// Address for edges and other origins (`listen`); port 0 takes a free port [default: 0.0.0.0:9350].
     #[arg(long, value_name = "ADDR")]
     pub listen: Option<String>,
-    /// Address for probes and metrics (`http`) [default: 0.0.0.0:9351].
+    /// Address for probes and metrics (`http`) [default: 127.0.0.1:9351].
     #[arg(long, value_name = "ADDR")]
     pub http: Option<String>,
     /// Address for the console, the API and commands such as `selvage key` (`admin.listen`).
@@ -94,6 +94,11 @@ impl Flags {
     }
 }
 
+/// Whether `selvage serve` has written this data folder.
+fn is_of_one_server(folder: &Path) -> bool {
+    folder.with_file_name(origin_config::SHOWN).exists()
+}
+
 /// Runs an origin until a signal stops it. Exit code 64 is an invalid configuration, 1 a failure.
 /// `edge_keys` are the keys of an edge, for messages.
 pub fn main(flags: &Flags, edge_keys: &[String]) -> ExitCode {
@@ -106,6 +111,7 @@ pub fn main(flags: &Flags, edge_keys: &[String]) -> ExitCode {
     if flags.check {
         return node::process::check(&loaded, warnings, &|findings| {
             let config = &loaded.value;
+            node::secrets::check(&config.link, &config.admin, findings);
             findings.tcp_ports(&[
                 ("listen", Some(config.listen)),
                 ("http", Some(config.http)),
@@ -132,7 +138,11 @@ pub fn main(flags: &Flags, edge_keys: &[String]) -> ExitCode {
         let drain = Drain::new();
         on_signals(drain.clone())?;
         let started = loaded.digest();
-        let mut origin = Origin::build(loaded.value).await?;
+        let is_listed = loaded.is_set("record.streams");
+        let mut config = loaded.value;
+        node::secrets::provide(&mut config.link, &mut config.admin)?;
+        config.record.spares_undecided = !is_listed && !is_of_one_server(&config.folder());
+        let mut origin = Origin::build(config).await?;
         if let Some(path) = flags.config.clone().filter(|it| !it.as_os_str().is_empty()) {
             let flags = flags.clone();
             let load = Arc::new(move || Ok(((), flags.load()?.digest())));

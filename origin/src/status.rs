@@ -18,15 +18,14 @@ const STREAMS_MAX: usize = 1000;
 #[derive(Clone)]
 pub(crate) struct Exposure {
     admission: Admission,
-    /// Set if other machines can connect without authentication.
+    /// Set if peers can connect without authentication.
     pub(crate) warning: Option<&'static str>,
 }
 
 impl Exposure {
     /// `addr` is the TCP address of the listener, if it has one.
     pub(crate) fn new(admission: Admission, addr: Option<SocketAddr>) -> Self {
-        let is_reachable = addr.is_some_and(|addr| !addr.ip().to_canonical().is_loopback());
-        let warning = admission.policy().warning().filter(|_| is_reachable);
+        let warning = addr.and(admission.policy().warning());
         Self { admission, warning }
     }
 }

@@ -11,14 +11,13 @@ use jsonwebtoken::{EncodingKey, Header, encode};
 use serde_json::json;
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::task::LocalSet;
 use tokio::time::sleep;
 
 use super::audience::{Crowd, Players};
 use super::fanout::print;
-use super::peer::this_program;
-use super::processes::{listening, spawn};
+use super::processes::{edge_in, listening, origin_in, spawn};
 use super::publisher::{Log, publish};
 use super::report::middle;
 use super::{SETTLE, WARM_UP, stream, usage};
@@ -73,8 +72,8 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     node::task::spawn_local(async move { axum::serve(listener, router).await });
     let mut variants = variants(folder.path(), back_end).map_err(here)?;
 
-    let mut origin = Command::new(this_program()?);
-    origin.args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    let mut origin = origin_in(folder.path())?;
+    origin.args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
     origin.arg("--data").arg(folder.path().join("data"));
     let mut origin = spawn(origin)?;
     let origins = listening(&mut origin, "grpc").await?;
@@ -149,8 +148,8 @@ async fn measure(
     (origins, config): (SocketAddr, &Path),
     query: &str,
 ) -> Result<f64, Failure> {
-    let mut edge = Command::new(this_program()?);
-    edge.args(["edge", "--id", "edge-0", "--origins", &origins.to_string()]);
+    let mut edge = edge_in(config.parent().unwrap_or(config))?;
+    edge.args(["--id", "edge-0", "--origins", &origins.to_string()]);
     edge.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
     edge.arg("--config").arg(config);
     let mut edge = spawn(edge)?;

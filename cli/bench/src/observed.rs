@@ -180,7 +180,7 @@ impl Sink {
             .layer(Extension(spans.clone()));
         let serving = link::server(&link::Settings::default())
             .add_routes(tonic::service::Routes::from(router))
-            .serve_with_incoming(listener.incoming());
+            .serve_with_incoming(listener.unguarded().incoming());
         node::task::spawn_local(serving);
         Ok(Self { addr, spans })
     }

@@ -17,6 +17,30 @@ use cli_exit::Failure;
 /// How long a server may take to listen.
 const PATIENCE: Duration = Duration::from_secs(30);
 
+/// The command of an origin that records nothing. The nodes of one folder find each other's link secret there.
+pub(super) fn origin_in(folder: &Path) -> Result<Command, Failure> {
+    let mut command = Command::new(this_program()?);
+    command.arg("origin").current_dir(folder);
+    command.env("SELVAGE_RECORD__STREAMS", "[]");
+    Ok(command)
+}
+
+/// The command of an edge whose local publishers need no key, and whose players get recordings.
+pub(super) fn edge_in(folder: &Path) -> Result<Command, Failure> {
+    let mut command = Command::new(this_program()?);
+    command.arg("edge").current_dir(folder);
+    command.env("SELVAGE_ACCESS__TRUST_LOOPBACK", "true");
+    command.env("SELVAGE_PLAY__LIVE_ONLY", "[]");
+    Ok(command)
+}
+
+/// An origin, as its edges find it.
+#[derive(Clone, Copy)]
+pub(super) struct Link<'a> {
+    folder: &'a Path,
+    addr: SocketAddr,
+}
+
 /// Starts a server. It is killed on drop.
 pub(super) fn spawn(mut command: Command) -> Result<Child, Failure> {
     command
@@ -50,31 +74,28 @@ pub(super) fn serve(folder: &Path, records: bool) -> Result<Child, Failure> {
     spawn(serve)
 }
 
-/// Starts an origin with these variables. Returns it with its address for edges.
-pub(super) async fn origin(
-    data: &Path,
+/// Starts an origin in a folder, with these variables.
+pub(super) async fn origin<'a>(
+    folder: &'a Path,
     variables: &[(&str, &str)],
-) -> Result<(Child, SocketAddr), Failure> {
-    let mut command = Command::new(this_program()?);
-    command.args(["origin", "--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
-    command
-        .arg("--data")
-        .arg(data)
-        .envs(variables.iter().copied());
+) -> Result<(Child, Link<'a>), Failure> {
+    let mut command = origin_in(folder)?;
+    command.args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.envs(variables.iter().copied());
     let mut origin = spawn(command)?;
     let addr = listening(&mut origin, "grpc").await?;
-    Ok((origin, addr))
+    Ok((origin, Link { folder, addr }))
 }
 
 /// Starts an edge with these variables. Returns it with its address for a protocol.
 pub(super) async fn edge(
     name: &str,
-    origin: SocketAddr,
+    origin: Link<'_>,
     protocol: &str,
     variables: &[(&str, &str)],
 ) -> Result<(Child, SocketAddr), Failure> {
-    let mut command = Command::new(this_program()?);
-    command.args(["edge", "--id", name, "--origins", &origin.to_string()]);
+    let mut command = edge_in(origin.folder)?;
+    command.args(["--id", name, "--origins", &origin.addr.to_string()]);
     command.args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
     command.env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");
     command.envs(variables.iter().copied());

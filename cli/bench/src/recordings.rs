@@ -124,7 +124,7 @@ impl Servers {
         let film = Film::write(&recordings, &stream::name(0), seconds, flags.bitrate)
             .map_err(|source| Failure::here("cannot write the recording", source))?;
         let variables = [("SELVAGE_RECORD__FOLDER", &*recordings.to_string_lossy())];
-        let (origin, link) = processes::origin(&folder.path().join("data"), &variables).await?;
+        let (origin, link) = processes::origin(folder.path(), &variables).await?;
         let (edge, addr) = processes::edge("edge-0", link, "rtmp", &[]).await?;
         Ok(Self {
             addr,

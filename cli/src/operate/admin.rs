@@ -31,8 +31,8 @@ pub(crate) struct Admin {
         default_value = ADMIN
     )]
     admin: Setting<SocketAddr>,
-    /// File with the admin token [default: for a node on this machine, selvage-data/admin.token or else
-    /// /var/lib/selvage/admin.token].
+    /// File with the admin token [default: for a node on this machine, admin.token in selvage-data, /etc/selvage or
+    /// /var/lib/selvage].
     #[arg(
         long,
         value_name = "FILE",
@@ -200,6 +200,10 @@ impl Admin {
             let answer = within(timeout, admin, request, token.as_ref())
                 .await
                 .map_err(hinted)?;
+            // After many wrong tokens from this address, a wrong one gets 429, and the right one still works.
+            if answer.0 == StatusCode::TOO_MANY_REQUESTS && tokens.len() > 0 {
+                continue;
+            }
             if answer.0 != StatusCode::UNAUTHORIZED {
                 if let Some(token) = token {
                     self.accepted.get_or_init(|| token);
@@ -234,14 +238,13 @@ fn lacks_route((status, body): &(StatusCode, Bytes)) -> bool {
     [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(status) && body.is_empty()
 }
 
-/// The tokens of `selvage serve` in this folder, and of its service. They are not sent to other machines.
+/// The default tokens of nodes, and the token of the service of `selvage serve`. They are not sent to other machines.
 fn local_tokens(admin: SocketAddr) -> Vec<Secret> {
     let is_local = admin.ip().is_loopback() || admin.ip().is_unspecified();
-    let folders = [crate::serve::DATA, "/var/lib/selvage"]
-        .into_iter()
-        .filter(|_| is_local);
-    let read = |data| node::admin::token(&PathBuf::from(data).join(crate::serve::TOKEN)).ok();
-    folders.filter_map(read).collect()
+    let of_service = PathBuf::from("/var/lib/selvage").join(crate::serve::TOKEN);
+    let files = node::secrets::ADMIN_TOKEN.files().chain([of_service]);
+    let read = |file: PathBuf| node::admin::token(&file).ok();
+    files.filter(|_| is_local).filter_map(read).collect()
 }
 
 /// The remedy for a wrong admin address.

@@ -12,17 +12,14 @@ use super::Flags;
 
 /// The defaults of `--config` and `--data`, and the file of the admin token in that folder.
 pub(crate) const FILE: &str = "selvage.toml";
-pub(crate) const DATA: &str = "selvage-data";
-pub(crate) const TOKEN: &str = "admin.token";
+pub(crate) const DATA: &str = node::secrets::FOLDER;
+pub(crate) const TOKEN: &str = node::secrets::ADMIN_TOKEN.name;
 
 /// The keys that configure the origin.
 const ORIGIN_KEYS: &[&str] = &["data", "record", "vod", "apps", "events", "fms_admin"];
 
 /// Keys of an edge that make no sense without a cluster.
 const CLUSTER_KEYS: &[&str] = &["origins", "link"];
-
-/// These are recorded, and their players wait for the next publish instead of getting the last one.
-const LIVE: [&str; 1] = ["live/*"];
 
 /// The origin's log lines about elections and links say nothing on one server.
 const LOG: &str = "info,selvage_origin_raft=warn,selvage_origin_raft::log=info,selvage_origin_service::media=warn,selvage_edge_cluster::link=warn,node::link=warn";
@@ -57,19 +54,16 @@ impl Settings {
         Self::with_defaults(sources, file)
     }
 
+    /// The defaults here only fit the two roles into one process. Who gets in, what is recorded and what viewers get has one
+    /// default, in the configuration of the role, so that a move to a cluster changes none of that.
     fn with_defaults(sources: Sources, file: Option<PathBuf>) -> Result<Self, Failure> {
         let (origin, edge) = sources
             .or_default("data", DATA)
-            .or_default("record.streams", LIVE)
             .or_default("id", "edge-0")
             // Only to be valid: the origin of this process replaces it.
             .or_default("origins", ["127.0.0.1:9350"])
             .or_default("drain_grace", "2s")
-            .or_default("access.trust_loopback", false)
-            .or_default("play.live_only", LIVE)
             .or_default("admin.listen", "127.0.0.1:9352")
-            .or_default("jobs.default_fallback", "10m")
-            .or_default("jobs.confirm_hosts", true)
             .or_default("log.filter", LOG)
             .split(ORIGIN_KEYS);
         let origin = origin.load::<origin::Config>()?;

@@ -27,7 +27,7 @@ const CHANNEL: &str = "main";
 const STREAM: &str = "live/main";
 
 /// A file in the data folder that says that the first key was shown.
-pub(crate) const SHOWN: &str = "first-key-shown";
+pub(crate) const SHOWN: &str = origin::config::SHOWN;
 
 /// A new log needs a moment to elect its only member, and its disk may be full.
 const AGAIN: Duration = Duration::from_millis(100);
@@ -52,7 +52,7 @@ pub(super) struct Server {
 /// Makes the admin token, unless there is one, and keeps it private.
 pub(super) fn make_token(path: &Path) -> Result<(), Failure> {
     if !path.exists() {
-        write_private(path, &(node::admin::new_key()? + "\n"))?;
+        node::secrets::generate(path).map_err(|why| format!("{}: {why}", path.display()))?;
     }
     node::private::restrict(path);
     Ok(())

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::http::{Request, Response};
 use super::until::{SOON, until_ok};
 
-/// The admin token of a [planned cluster](super::Cluster::plan).
+/// The admin token of the lab's edges and origins.
 pub const TOKEN: &str = "s3cret-of-the-operator";
 
 /// The read token of a planned cluster.

@@ -369,7 +369,7 @@ impl Post {
 
     /// Sets a configuration key, such as `cluster.edge_lease`, from its next start on.
     pub fn set(&mut self, key: &str, value: &str) {
-        let name = format!("SELVAGE_{}", key.replace('.', "__").to_uppercase());
+        let name = super::supplied::variable_of(key);
         self.variables.insert(name, value.to_owned());
     }
 
@@ -509,6 +509,7 @@ impl Post {
         let mut command = Command::new("timeout");
         command.arg("10").arg(selvage.get_program());
         command.args(["cluster", "status", "--origin", &at]);
+        command.args(["--secret-file", super::supplied::LINK_SECRET_FILE]);
         for (name, _) in selvage.get_envs() {
             command.env_remove(name);
         }

@@ -27,6 +27,15 @@ pub fn get_bytes(addr: SocketAddr, path: &str) -> io::Result<Vec<u8>> {
     }
 }
 
+/// Like [`get`], at an admin port of the lab's edges and origins.
+///
+/// # Errors
+/// Those of [`get`].
+pub fn get_authorized(addr: SocketAddr, path: &str) -> io::Result<(u16, String)> {
+    let response = Request::new("GET", path).authorized().send(addr)?;
+    Ok((response.status, response.text()))
+}
+
 /// The value of a metric without labels, if the node responds and has it.
 #[must_use]
 pub fn metric(addr: SocketAddr, name: &str) -> Option<u64> {
@@ -75,6 +84,12 @@ impl Request {
         self.headers
             .extend(lines.iter().map(|line| line.as_ref().to_owned()));
         self
+    }
+
+    /// Adds the [admin token](super::api::TOKEN) of the lab's edges and origins.
+    #[must_use]
+    pub fn authorized(self) -> Self {
+        self.headers(&[format!("Authorization: Bearer {}", super::api::TOKEN)])
     }
 
     /// Sets the body.

@@ -5,6 +5,8 @@
 //! | one `selvage serve` | [`Server::with_config`], or [`Server::plan`] for flags, files or another release |
 //! | origins and edges | [`Cluster::start`], [`Cluster::with_config`] with a configuration, or [`Cluster::plan`] with the admin [`Api`] |
 //! | a browser | [`browser`] |
+//!
+//! Edges, origins and commands get their secrets, and settings for tests, from [`supplied`].
 
 pub mod access;
 pub mod api;
@@ -55,6 +57,7 @@ pub mod rtsp;
 pub mod server;
 pub mod settings;
 pub mod strangers;
+pub mod supplied;
 pub mod tier;
 pub mod until;
 pub mod valve;

@@ -82,6 +82,7 @@ impl Process {
     #[track_caller]
     fn spawn_with(name: &str, command: &Command, input: Stdio) -> Self {
         let mut child = die_with_this_thread(command)
+            .envs(super::supplied::variables(command))
             .stdin(input)
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())

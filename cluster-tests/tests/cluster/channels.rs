@@ -2,6 +2,7 @@
 
 pub(crate) mod chat;
 mod cluster;
+mod moving;
 mod recordings;
 mod server;
 mod stages;

@@ -17,10 +17,10 @@ pub use self::bitrate::Bitrate;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Access {
-    /// Whether clients on other machines may publish and write without a key, unless an access rule covers that action.
+    /// Whether clients may publish and write without a key, unless an access rule covers that action.
     pub open: bool,
-    /// Whether [local clients](docs/security.md#local-clients) may publish and write without a key, unless an access rule
-    /// covers that action. Turn this off behind a TCP proxy or a sidecar, whose clients all seem to be local.
+    /// Whether clients on the loopback may publish and write without a key, unless an access rule covers that action. That
+    /// includes all clients of a TCP proxy or a sidecar on this machine.
     pub trust_loopback: bool,
     /// Applications whose HTTP viewers are not presented to the application's [script](docs/scripts.md#access).
     /// `*` stands for all applications.
@@ -47,7 +47,7 @@ impl Default for Access {
     fn default() -> Self {
         Self {
             open: false,
-            trust_loopback: true,
+            trust_loopback: false,
             http_without_script: Vec::new(),
             needs_script: Vec::new(),
             refuse: Vec::new(),

@@ -221,12 +221,12 @@ impl Default for Jobs {
         Self {
             worker: true,
             hosts: platforms.map(str::to_owned).into(),
-            confirm_hosts: false,
+            confirm_hosts: true,
             ffmpeg: None,
             transcodes: 4,
             encoder: Vec::new(),
             images: None,
-            default_fallback: Duration::ZERO,
+            default_fallback: Duration::from_secs(600),
         }
     }
 }

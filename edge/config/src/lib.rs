@@ -250,8 +250,8 @@ pub struct Play {
     /// older, the viewer gets audio at once, and video from the next key frame.
     #[serde(with = "node::config::duration")]
     pub join_age: Duration,
-    /// Streams, such as `live/*`, whose RTMP players wait for a publisher instead of getting the recording of that
-    /// name. Players that ask for a recording still get it, among them librtmp without `live=1`.
+    /// Streams whose RTMP players wait for a publisher instead of getting the recording of that name. The players of a channel always
+    /// wait. Players that ask for a recording still get it, among them librtmp without `live=1`.
     pub live_only: Vec<String>,
 }
 
@@ -431,7 +431,7 @@ impl Default for Play {
             interrupted: Duration::from_secs(30),
             republish_wait: Duration::from_secs(2),
             join_age: Duration::from_millis(media::limits::JOIN_MS as u64),
-            live_only: Vec::new(),
+            live_only: vec!["live/*".to_owned()],
         }
     }
 }

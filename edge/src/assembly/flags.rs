@@ -119,6 +119,7 @@ pub fn main(flags: &Flags, origin_keys: &[String]) -> ExitCode {
     if flags.check {
         return node::process::check(&loaded, warnings, &|findings| {
             let config = loaded.value.clone();
+            node::secrets::check(&config.link, &config.admin, findings);
             Box::pin(async move { check(&config, findings).await })
         });
     }
@@ -138,7 +139,9 @@ pub fn main(flags: &Flags, origin_keys: &[String]) -> ExitCode {
         }
         let drain = Drain::new();
         node::shutdown::on_signals(drain.clone())?;
-        let edge = Edge::build(loaded.value, Origins::Configured, &drain).await?;
+        let mut config = loaded.value;
+        node::secrets::provide(&mut config.link, &mut config.admin)?;
+        let edge = Edge::build(config, Origins::Configured, &drain).await?;
         edge.listeners().announce();
         if let Some(path) = flags.config.clone().filter(|it| !it.as_os_str().is_empty()) {
             let flags = flags.clone();

@@ -11,7 +11,7 @@ use axum::extract::{ConnectInfo, Request};
 use axum::http::{HeaderValue, header};
 use axum::middleware::{Next, from_fn};
 use axum::response::Response;
-use node::admin::{Tokens, is_long};
+use node::admin::{Error, Settings, Tokens, is_long};
 use node::config::Secret;
 use node::http::{ClientAddr, Priority, has_local_host, is_forwarded, subscriber};
 use node::limits::{ADMIN_GUESS_BURST, ADMIN_GUESS_INTERVAL, ADMIN_GUESSERS};
@@ -26,6 +26,8 @@ pub(super) struct Fingerprint(pub(super) axum::body::Bytes);
 
 pub(super) struct Guard {
     tokens: Tokens,
+    /// Whether local programs are administrators while there is no admin token. Otherwise nobody is.
+    is_open: bool,
     /// For each client that sent wrong tokens: when it has its whole burst again.
     guessers: Mutex<HashMap<IpAddr, Instant>>,
 }
@@ -39,8 +41,20 @@ enum Refusal {
 
 impl Guard {
     pub(super) fn new(tokens: Tokens) -> Self {
-        let guessers = Mutex::default();
-        Self { tokens, guessers }
+        Self {
+            tokens,
+            is_open: false,
+            guessers: Mutex::default(),
+        }
+    }
+
+    /// The guard of the admin port.
+    pub(super) fn of_port(settings: &Settings) -> Result<Self, Error> {
+        let is_local = settings.listen.is_some_and(|addr| addr.ip().is_loopback());
+        Ok(Self {
+            is_open: settings.is_open && is_local,
+            ..Self::new(settings.tokens()?)
+        })
     }
 
     /// Lets only admitted requests reach these routes, with their [`Role`] as an extension.
@@ -65,6 +79,9 @@ impl Guard {
 
     fn admit(&self, request: &Request) -> Result<Role, Refusal> {
         let Some(token) = &self.tokens.admin else {
+            if !self.is_open {
+                return Err(Refusal::NoToken);
+            }
             let why =
                 remote(request).map(|who| format!("{who} need a token; set admin.token_file"));
             return why.map_or(Ok(Role::Admin), |why| Err(Refusal::Forbidden(why)));
@@ -174,8 +191,19 @@ mod tests {
     }
 
     #[test]
-    fn without_a_token_only_local_requests_pass() {
-        let guard = Guard::new(Tokens::default());
+    fn without_a_token_only_an_open_port_on_the_loopback_admits_local_requests() {
+        let port = |listen: &str, is_open| {
+            let settings = Settings {
+                listen: listen.parse().ok(),
+                is_open,
+                ..Settings::default()
+            };
+            Guard::of_port(&settings).unwrap()
+        };
+        for closed in [port("127.0.0.1:9352", false), port("0.0.0.0:9352", true)] {
+            assert_eq!(status(&closed, "::1", ("host", "localhost:9352")), 401);
+        }
+        let guard = port("127.0.0.1:9352", true);
         assert_eq!(status(&guard, "::1", ("host", "localhost:9352")), 200);
         for header in [
             ("host", "rebound.example:9352"),

@@ -8,9 +8,9 @@
 //! | `/docs/…` | the manual, for the console's link *Help* |
 //! | `/view/SECRET/…` | [`Admin::viewers`], for the console's player (`view`) |
 //!
-//! Without a token it listens on the loopback only, which the validation of [`Settings`] checks, and
-//! refuses requests from other web pages than the console, through proxies, and for foreign host names. With a token, each
-//! request must carry it: `Authorization: Bearer …`. Wrong tokens are rate-limited by address.
+//! Each request must carry a token: `Authorization: Bearer …`. Wrong tokens are rate-limited by address. Only the port of
+//! `selvage dev` is [open](Settings::is_open). That port refuses requests from other web pages than the console, through
+//! proxies, and for foreign host names.
 //!
 //! The admin port is a crate of its own, so that `node` and the client library do not depend on `api`.
 
@@ -27,7 +27,7 @@ use std::sync::Arc;
 use api::response::NodeDetails;
 use api::{ApiCall, ApiReply};
 use axum::Router;
-use node::admin::{Error, Settings, Tokens};
+use node::admin::{Error, Settings};
 use node::http::Server;
 use node::shutdown::Drain;
 use node::task::Boxed;
@@ -78,7 +78,7 @@ impl Admin {
         let Some(addr) = settings.listen else {
             return Ok(None);
         };
-        let router = self.router(settings.tokens()?);
+        let router = self.router(Guard::of_port(settings)?);
         match Server::bind(addr, router).await {
             Ok(server) => Ok(Some(server)),
             Err(source) => Err(Error::Listen { addr, source }),
@@ -100,13 +100,13 @@ impl Admin {
         Ok(Some(guarded.merge(console::routes(PREFIX))))
     }
 
-    fn router(mut self, tokens: Tokens) -> Router {
+    fn router(mut self, guard: Guard) -> Router {
         let view = self.viewers.take().and_then(View::new);
         let view_path = view.as_ref().map(View::path);
         let (node, api) = (self.node.clone(), own::serve(self));
         let api = port::routes("", &node, view_path, api);
         console::routes("")
-            .merge(Guard::new(tokens).protect(api))
+            .merge(guard.protect(api))
             .merge(view.map_or_else(Router::new, View::routes))
     }
 }
@@ -118,16 +118,17 @@ mod tests {
     use axum::body::Body;
     use axum::extract::Request;
     use axum::http::{HeaderValue, StatusCode};
+    use node::admin::Tokens;
     use node::config::Secret;
     use tower::ServiceExt as _;
 
     use super::*;
 
-    fn tokens() -> Tokens {
-        Tokens {
+    fn guard() -> Guard {
+        Guard::new(Tokens {
             admin: Some(Secret::new("open")),
             reader: Some(Secret::new("look")),
-        }
+        })
     }
 
     fn admin(drain: &Drain) -> Admin {
@@ -172,7 +173,7 @@ mod tests {
 
     #[tokio::test]
     async fn tracing_frames_needs_the_token() {
-        let router = admin(&Drain::new()).router(tokens());
+        let router = admin(&Drain::new()).router(guard());
         let (path, bearing) = ("/api/v1/node/traces", &[("authorization", "Bearer open")]);
         let trace = async |with, frames: u32| {
             let body = format!(r#"{{"stream":"live/a","frames":{frames}}}"#);
@@ -206,7 +207,7 @@ mod tests {
     #[tokio::test]
     async fn starting_a_drain_needs_the_token() {
         let drain = Drain::new();
-        let router = admin(&drain).router(tokens());
+        let router = admin(&drain).router(guard());
         for with in [
             &[][..],
             &[("authorization", "Bearer opem")],
@@ -228,7 +229,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_second_token_only_reads_the_api() {
-        let router = admin(&Drain::new()).router(tokens());
+        let router = admin(&Drain::new()).router(guard());
         let reader = &[("authorization", "Bearer look")];
         for (method, path, status) in [
             ("GET", "/api/v1/keys", 200),
@@ -249,7 +250,12 @@ mod tests {
     #[tokio::test]
     async fn a_page_on_the_same_machine_cannot_ask() {
         let drain = Drain::new();
-        let router = admin(&drain).router(Tokens::default());
+        let open = Settings {
+            listen: Some(([127, 0, 0, 1], 9352).into()),
+            is_open: true,
+            ..Settings::default()
+        };
+        let router = admin(&drain).router(Guard::of_port(&open).unwrap());
         let page = &[("origin", "http://example.org")];
         let answered = ask(&router, "POST", "/api/v1/node/drain", page).await;
         assert_eq!(answered, StatusCode::FORBIDDEN);

@@ -66,11 +66,20 @@ impl Listener {
         }
     }
 
-    /// Decides which peers may connect. By default these are the peers in private networks.
+    /// Decides which peers may connect. By default no TCP peer may.
     /// In-process links are always admitted.
     #[must_use]
     pub fn with_admission(self, admission: Admission) -> Self {
         Self { admission, ..self }
+    }
+
+    /// Admits local peers that prove nothing, for the stand-ins of tests and benchmarks.
+    #[must_use]
+    pub fn unguarded(self) -> Self {
+        self.with_admission(Admission::new(&Settings {
+            secret_optional: true,
+            ..Settings::default()
+        }))
     }
 
     /// The [direct calls](super::Duplex::call) from now on. Only a listener in this process has any.

@@ -19,7 +19,7 @@ pub enum Policy {
     Nobody,
     /// Those with a trusted certificate, which TLS has checked before.
     Certified,
-    /// Those on this machine or in private networks.
+    /// Those on this machine or in private networks, while a running cluster gets its secret.
     Private,
     /// All.
     Everybody,
@@ -56,11 +56,11 @@ impl Policy {
             Self::Nobody | Self::Certified => None,
             Self::Private => Some(
                 "links need no authentication: every host in a private network that reaches this \
-                 origin can control the cluster; set link.secret_file, without link.secret_optional",
+                 origin can control the cluster; remove link.secret_optional",
             ),
             Self::Everybody => Some(
                 "links need no authentication: every host that reaches this origin can control the \
-                 cluster; set link.secret_file, without link.secret_optional and link.open",
+                 cluster; remove link.secret_optional and link.open",
             ),
         }
     }
@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn only_private_networks_and_this_machine_are_accepted_by_default() {
+    fn an_optional_secret_is_optional_only_in_private_networks() {
         let near = "127.0.0.9 10.1.2.3 172.31.0.1 192.168.0.1 169.254.7.7 100.64.0.1 100.127.0.1 \
                     198.19.0.1 240.0.0.1 ::1 fd00::1 fe80::1 ::ffff:10.0.0.1 203.0.113.1";
         for peer in near.split(' ') {

@@ -51,7 +51,10 @@ fn seen(addr: &str, certs: &str) -> (String, String) {
 }
 
 async fn tcp() -> (Listener, Address) {
-    let listener = Listener::tcp(([127, 0, 0, 1], 0).into()).await.unwrap();
+    let listener = Listener::tcp(([127, 0, 0, 1], 0).into())
+        .await
+        .unwrap()
+        .unguarded();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
     (listener, address)
 }

@@ -44,7 +44,10 @@ fn serve(listener: Listener) -> Arc<AtomicUsize> {
 
 /// Until the listener is served, its address behaves like a frozen process.
 async fn frozen() -> (Listener, Address) {
-    let listener = Listener::tcp(([127, 0, 0, 1], 0).into()).await.unwrap();
+    let listener = Listener::tcp(([127, 0, 0, 1], 0).into())
+        .await
+        .unwrap()
+        .unguarded();
     let address = listener.local_addr().unwrap().to_string().parse().unwrap();
     (listener, address)
 }

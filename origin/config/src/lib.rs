@@ -26,6 +26,9 @@ pub use self::record::{Files, Record, RuleFiles, RuleSettings, Time, Vod};
 pub use self::record::{Rules, parse_store};
 use crate::limits::Limits;
 
+/// The file that `selvage serve` puts beside its origin's data folder when it has shown the first stream key.
+pub const SHOWN: &str = "first-key-shown";
+
 /// Checks that a folder can be used.
 pub type TryFolder = fn(&Path) -> std::io::Result<()>;
 
@@ -310,7 +313,7 @@ impl Config {
     /// The folder of its log.
     #[must_use]
     pub fn folder(&self) -> PathBuf {
-        let default = || Path::new("selvage-data").join(&self.id);
+        let default = || Path::new(node::secrets::FOLDER).join(&self.id);
         self.data.clone().unwrap_or_else(default)
     }
 }
@@ -320,7 +323,7 @@ impl Default for Config {
         Self {
             id: "origin-0".into(),
             listen: (Ipv4Addr::UNSPECIFIED, 9350).into(),
-            http: (Ipv4Addr::UNSPECIFIED, 9351).into(),
+            http: (Ipv4Addr::LOCALHOST, 9351).into(),
             data: None,
             node: None,
             cluster: Cluster::default(),

@@ -17,7 +17,7 @@ pub struct Record {
     /// stream's recording, except on a channel. `append` continues it, and `appendWithGap` keeps the length of the pause. If the
     /// recorder falls 16 MiB behind a fast publisher, frames are lost; use `selvage record import` for large files.
     pub on_request: bool,
-    /// Streams that are always recorded, such as `live/*`.
+    /// Streams that are always recorded. A channel has a setting of its own, and this list only decides how a new channel begins.
     pub streams: Vec<String>,
     /// The folder of the recordings; by default `recordings` in the data folder. On a disk that ignores letter case, two streams
     /// whose names differ only in case cannot both be recorded.
@@ -71,13 +71,17 @@ pub struct Record {
     /// [Other settings for some streams](docs/recordings.md#record-streams-without-a-channel). The first entry that matches a stream
     /// applies. Keys that an entry does not set are taken from the table `record`. All origins need the same list.
     pub rules: Vec<RuleSettings>,
+    /// Whether `streams` does not apply to stored channels that have no setting of their own. Origins of 0.5.0 and earlier wrote such
+    /// channels, and had an empty list by default.
+    #[serde(skip)]
+    pub spares_undecided: bool,
 }
 
 impl Default for Record {
     fn default() -> Self {
         Self {
             on_request: true,
-            streams: Vec::new(),
+            streams: vec!["live/*".to_owned()],
             folder: None,
             store: None,
             notify_url: None,
@@ -91,6 +95,7 @@ impl Default for Record {
             max_age: Duration::ZERO,
             max_size: 0,
             rules: Vec::new(),
+            spares_undecided: false,
         }
     }
 }
@@ -116,6 +121,16 @@ impl Record {
             let age = node::config::format_duration(age);
             format!("{key} is {age}, less than an hour, and older recordings are removed; m is minutes, and three months are 90d")
         })
+    }
+
+    /// The [rules](Self::rules) for stored channels that have no setting of their own.
+    ///
+    /// # Errors
+    /// Those of [`Self::rules`].
+    pub fn rules_for_undecided(&self) -> Result<Rules, Invalid> {
+        let mut record = self.clone();
+        record.streams.retain(|_| !self.spares_undecided);
+        record.rules()
     }
 
     /// How each stream is recorded.

@@ -308,7 +308,14 @@ impl Channels {
         let now_ms = now_ms();
         let changed = self
             .log
-            .transact(|draft| request::change(draft, name, change, now_ms))
+            .transact(|draft| {
+                // A new channel adopts this decision, and keeps it under any later configuration.
+                if matches!(change, Change::Create { .. }) {
+                    let stream = name.stream();
+                    settings::record::decide(draft, &stream, self.recorder.is_configured(&stream));
+                }
+                request::change(draft, name, change, now_ms)
+            })
             .await?;
         Ok(boxed(self.await_effects(name, change, changed)).await)
     }

@@ -2,7 +2,7 @@
 //!
 //! | step | modules |
 //! |---|---|
-//! | decide what is recorded | [`orders`], [`commands`], [`broadcasts`]; the result is in [`registry`] |
+//! | decide what is recorded | [`orders`], [`commands`], [`undecided`], [`broadcasts`]; the result is in [`registry`] |
 //! | cut segments | [`reading`], and [`tails`] for the end of a publish |
 //! | write them | [`storing`]; [`teller`] passes the results on |
 //! | copy them | [`copying`] to other origins, [`uploading`] to the object store |
@@ -20,4 +20,5 @@ pub(crate) mod storing;
 pub(crate) mod tails;
 pub(crate) mod teller;
 pub(crate) mod traces;
+pub(crate) mod undecided;
 pub(crate) mod uploading;

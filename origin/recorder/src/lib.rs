@@ -147,6 +147,9 @@ impl Recorder {
             error: watched(Code::RepairFailed, "repair"),
         };
         let repair = Repair::start(setup, &mut tasks);
+        let former_rules = config.record.rules_for_undecided().unwrap_or_default();
+        let deciding = capture::undecided::decide_all(raft.clone(), former_rules);
+        tasks.spawn(node::task::boxed(deciding));
         let remote = bucket.map(|bucket| {
             let uploading = Uploading::start(
                 raft.clone(),

@@ -123,6 +123,8 @@ impl Cluster {
             drain_grace: Duration::from_millis(100),
             ..Config::default()
         };
+        config.link.secret_optional = true;
+        config.record.streams.clear();
         (self.change)(&mut config);
         let parts = Parts {
             listener,

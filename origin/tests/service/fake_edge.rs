@@ -39,6 +39,7 @@ impl Running {
     pub(crate) fn with(change: impl FnOnce(&mut Config)) -> Self {
         let (address, listener) = duplex("origin-0");
         let mut config = Config::default();
+        config.record.streams.clear();
         change(&mut config);
         let origin = Origin::build_on(config, Listener::duplex(listener)).unwrap();
         let (hub, drain) = (origin.hub(), Drain::new());

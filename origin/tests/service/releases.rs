@@ -34,7 +34,10 @@ struct Imitation {
 impl Imitation {
     /// An origin of 0.2.0, or with `has_health` of 0.3.0.
     async fn start(has_health: bool) -> Self {
-        let listener = Listener::tcp(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let listener = Listener::tcp(([127, 0, 0, 1], 0).into())
+            .await
+            .unwrap()
+            .unguarded();
         let address = listener.to_string().parse().unwrap();
         let (called, calls) = mpsc::unbounded_channel();
         let answer = move |uri: http::Uri| {

@@ -196,15 +196,17 @@ async fn start(
     let (servers, http) = match case.server {
         Server::Selvage => {
             write("tokens.key", SECRET)?;
+            write("origin.toml", "record.streams = []")?;
             write(
                 "edge.toml",
                 "tls = { cert = 'cert.pem', key = 'key.pem' }\naccess.tokens = { about = ['play'], key_file = 'tokens.key' }\n\
+             access.trust_loopback = true\n\
              limits = { connections = 19000, connections_per_address = 19000 }",
             )?;
             let origin = spawn(
                 &program,
                 &format!(
-                    "origin --listen {link} --http {} --data data",
+                    "origin --config origin.toml --listen {link} --http {} --data data",
                     origin_health?
                 ),
             )?;

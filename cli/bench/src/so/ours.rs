@@ -8,13 +8,12 @@ use amf::Value;
 use client::{NetConnection, ObjectEvent, Options, SharedObject, SharedObjectEvents, Target};
 use model::ObjectKind;
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::process::Child;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::{Sample, Window};
-use crate::peer::this_program;
-use crate::processes::{listening, spawn};
+use crate::processes::{edge_in, listening, origin_in, spawn};
 use cli_exit::Failure;
 
 /// How long the cluster may take to start.
@@ -62,9 +61,9 @@ impl Selvage {
             .collect();
         let mut processes = Vec::new();
         for (place, addr) in origins.iter().enumerate() {
-            let mut command = Command::new(this_program()?);
+            let mut command = origin_in(folder.path())?;
             command
-                .args(["origin", "--id", &format!("origin-{place}")])
+                .args(["--id", &format!("origin-{place}")])
                 .args(["--listen", addr, "--http", "127.0.0.1:0"])
                 .args(["--peers", &peers.join(",")])
                 .arg("--data")
@@ -73,9 +72,9 @@ impl Selvage {
         }
         let mut edges = Vec::new();
         for place in 0..2 {
-            let mut command = Command::new(this_program()?);
+            let mut command = edge_in(folder.path())?;
             command
-                .args(["edge", "--id", &format!("edge-{place}")])
+                .args(["--id", &format!("edge-{place}")])
                 .args(["--origins", &origins.join(",")])
                 .args(["--rtmp", "127.0.0.1:0", "--http", "127.0.0.1:0"])
                 .env("SELVAGE_LIMITS__CONNECTIONS_PER_ADDRESS", "20000");

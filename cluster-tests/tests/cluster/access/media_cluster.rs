@@ -146,6 +146,7 @@ impl MediaCluster {
         let may = ["publish", "play", "read", "write"];
         let key = serde_json::json!({"name": name, "may": may, "key": secret(name)});
         let issued = Request::new("POST", "/api/v1/keys")
+            .authorized()
             .body(key.to_string().as_bytes())
             .send(self.admin);
         issued.unwrap().into_success().unwrap();

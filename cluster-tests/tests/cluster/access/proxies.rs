@@ -217,7 +217,7 @@ mod needs_system {
         let (edge, admin) = (cluster.edges[0].addr, cluster.edges[0].listener("admin"));
         let operate = |path: &str, body: serde_json::Value| {
             let request = Request::new("POST", path).body(body.to_string().as_bytes());
-            let response = request.send(admin);
+            let response = request.authorized().send(admin);
             response.unwrap().into_success().unwrap()
         };
         operate(

@@ -228,7 +228,9 @@ fn an_edge_that_reaches_only_a_cut_off_origin_accepts_no_revoked_key() {
         Cluster::start_with(3, 1, &[&settings.args()[..], &["--admin", &any]].concat());
     let admin = cluster.edges[0].listener("admin");
     let operate = |method, path: &str, body: &str| {
-        let request = Request::new(method, path).body(body.as_bytes());
+        let request = Request::new(method, path)
+            .authorized()
+            .body(body.as_bytes());
         until_costly(path, PLAYER, || {
             request
                 .send(admin)

@@ -47,7 +47,7 @@ impl Cached {
         let mut origin = Node::listening(0, addr, &args);
         let api = Api {
             addr: origin.process.listening("origin-0", "admin"),
-            token: String::new(),
+            token: selvage_cluster_tests::lab::api::TOKEN.to_owned(),
         };
         let (near, far) = (
             Node::edge(0, &[addr], &[]),

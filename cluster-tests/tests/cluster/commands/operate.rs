@@ -184,15 +184,6 @@ fn an_operator_sees_the_cluster_and_drains_an_edge() {
 
 #[test]
 fn remote_operators_need_a_token() {
-    let nobody = ports::free(1)[0].to_string();
-    let refused = selvage(&["edge", "--origins", &nobody, "--admin", "0.0.0.0:0"]);
-    assert_eq!(refused.status.code(), Some(64));
-    assert!(
-        refused.stderr.contains("admin.listen"),
-        "{}",
-        refused.stderr
-    );
-
     let folder = tempfile::tempdir().unwrap();
     let token = folder.path().join("token");
     std::fs::write(&token, "open s3cret\n").unwrap();

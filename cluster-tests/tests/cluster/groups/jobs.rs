@@ -173,7 +173,7 @@ impl Audience {
 
 /// `Null` if the node does not answer.
 fn get(admin: SocketAddr, path: &str) -> Value {
-    let text = http::get(admin, path).map(|(_, text)| text);
+    let text = http::get_authorized(admin, path).map(|(_, text)| text);
     serde_json::from_str(&text.unwrap_or_default()).unwrap_or_default()
 }
 

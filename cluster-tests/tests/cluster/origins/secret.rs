@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::origins::command;
-use selvage_cluster_tests::lab::process::PLANTED;
+use selvage_cluster_tests::lab::process::{Launch, PLANTED};
 use selvage_cluster_tests::lab::raw::Raw;
+use selvage_cluster_tests::lab::supplied::NOTHING;
 use selvage_cluster_tests::lab::{
     Finished, Live, Pace, Process, SOON, Settings, Viewer, ports, until, until_costly,
 };
@@ -35,6 +36,14 @@ impl Secrets {
     }
 }
 
+/// The previous release with its own defaults, and so without a secret.
+fn without_secret() -> Launch {
+    Launch {
+        variables: vec![(NOTHING.0, NOTHING.1.to_owned())],
+        ..Launch::earlier()
+    }
+}
+
 fn operate(node: &mut Node, words: &[&str]) -> Finished {
     let admin = node.listener("admin").to_string();
     Process::selvage(words[0], words.iter().chain(&["--admin", &admin])).wait(SOON)
@@ -55,14 +64,20 @@ fn a_node_without_the_secret_cannot_issue_keys_deploy_publish_or_join() {
     let deploy = ["app", "deploy", app.path().to_str().unwrap(), "--name", "a"];
 
     std::thread::scope(|scope| {
-        for (number, key, why) in [
-            (1, String::new(), "the origin requires the link secret"),
-            (2, theirs.key(), "wrong link secret"),
+        for (number, launch, key, why) in [
+            (
+                1,
+                without_secret(),
+                String::new(),
+                "the origin requires the link secret",
+            ),
+            (2, Launch::default(), theirs.key(), "wrong link secret"),
         ] {
             let (origin, admin) = (&origin, &admin);
             scope.spawn(move || {
                 let settings = Settings::new(&format!("{admin}{key}"));
-                let mut stranger = Node::edge(number, &[origin.addr], &settings.args());
+                let mut stranger =
+                    Node::lasting_edge_as(&launch, number, &[origin.addr], &settings.args());
                 until_logged(&stranger.process, why);
                 until_logged(&origin.process, why);
                 for words in [&["key", "new", "eve"][..], &deploy] {
@@ -74,7 +89,9 @@ fn a_node_without_the_secret_cannot_issue_keys_deploy_publish_or_join() {
                 });
                 assert_ne!(answer.ok().as_deref(), Some("NetStream.Publish.Start"));
                 assert_eq!(stranger.links(), 0);
-                let joining = Node::joining(number, &[origin.addr], &settings.args());
+                let join = ["--join", &origin.addr.to_string()];
+                let args = [settings.args(), join].concat();
+                let joining = Node::founding_as(&launch, number, &ports::free(1), &args);
                 until_logged(&joining.process, why);
             });
         }
@@ -106,8 +123,8 @@ struct Watched {
 }
 
 impl Watched {
-    fn start(number: usize, origins: &[SocketAddr], settings: &Settings) -> Self {
-        let edge = Node::edge(number, origins, &settings.args());
+    fn start(launch: &Launch, number: usize, origins: &[SocketAddr], settings: &Settings) -> Self {
+        let edge = Node::lasting_edge_as(launch, number, origins, &settings.args());
         until("the edge has all links", SOON, || {
             edge.links() >= origins.len()
         });
@@ -118,12 +135,12 @@ impl Watched {
         Self { live, viewer, edge }
     }
 
-    /// Restarts an origin, and checks that the viewer has missed no frame.
+    /// Restarts an origin with this release, and checks that the viewer has missed no frame.
     fn survives_restart_of(&self, origin: &mut Node) {
         let links = self.edge.links();
         origin.process.terminate();
         until("it has ended", SOON, || origin.process.ended().is_some());
-        origin.start_again();
+        origin.start_again_as(&Launch::default());
         until("it is ready and linked", SOON, || {
             origin.is_ready() && self.edge.links() > links
         });
@@ -134,13 +151,13 @@ impl Watched {
 }
 
 #[test]
-fn the_secret_is_introduced_and_rotated_without_interrupting_a_stream() {
+fn the_secret_is_introduced_by_a_rolling_update_and_rotated_without_interrupting_a_stream() {
     let secrets = Secrets::new(&["old"]);
     let admin = format!("admin.listen = {:?}\n", ports::any());
     let settings = Settings::new(&admin);
     let configure = |keys: &str| std::fs::write(settings.args()[1], admin.clone() + keys).unwrap();
     let addrs = ports::free(3);
-    let found = |number| Node::founding(number, &addrs, &settings.args());
+    let found = |number| Node::founding_as(&without_secret(), number, &addrs, &settings.args());
     let mut origins: Vec<Node> = (0..3).map(found).collect();
     until("all are ready", SOON, || origins.iter().all(Node::is_ready));
     let has_only_secret_links = |origin: &mut Node| {
@@ -148,12 +165,12 @@ fn the_secret_is_introduced_and_rotated_without_interrupting_a_stream() {
         status.contains("links_without_secret=0\n")
     };
 
-    let earlier = Watched::start(0, &addrs, &settings);
+    let earlier = Watched::start(&without_secret(), 0, &addrs, &settings);
     configure(&(secrets.key() + "link.secret_optional = true\n"));
     for origin in &mut origins {
         earlier.survives_restart_of(origin);
     }
-    let later = Watched::start(1, &addrs, &settings);
+    let later = Watched::start(&Launch::default(), 1, &addrs, &settings);
     assert!(!has_only_secret_links(&mut origins[0]));
     drop(earlier);
     until_costly("all links have the secret", SOON, || {
@@ -181,7 +198,7 @@ mod needs_system {
     use super::*;
 
     #[test]
-    fn peers_at_public_addresses_need_the_secret_or_link_open() {
+    fn an_optional_secret_is_optional_at_public_addresses_only_with_link_open() {
         let lab = network(1);
         let [server, client] = lab.hosts_named(["origin", "client"]).unwrap();
         // A range for documentation, which exists only between these two namespaces.
@@ -191,15 +208,31 @@ mod needs_system {
             Process::spawn("ip", &add).wait(SOON).well("ip");
         }
         let run = |host: &netlab::Host, words: &[&str]| {
-            Process::spawn(words[0], &host.place(selvage().args(words)))
+            let mut command = selvage();
+            // The lab would give `selvage cluster` a secret.
+            command
+                .args(words)
+                .envs((words[0] == "cluster").then_some(NOTHING));
+            Process::spawn(words[0], &host.place(&command))
         };
         let secrets = Secrets::new(&["ours"]);
         let private = format!("{}:9350", server.addr());
         let with_secret = ["--secret-file", secrets.path()];
+        let optional = secrets.key() + "link.secret_optional = true\n";
         for (keys, flags, is_accepted, warning) in [
-            ("", &[][..], false, Some("every host in a private network")),
-            ("link.open = true", &[], true, Some("every host that")),
-            (&secrets.key(), &with_secret, true, None),
+            (
+                optional.clone(),
+                &[][..],
+                false,
+                Some("every host in a private network"),
+            ),
+            (
+                optional + "link.open = true",
+                &[],
+                true,
+                Some("every host that"),
+            ),
+            (secrets.key(), &with_secret, true, None),
         ] {
             let data = tempfile::tempdir().unwrap();
             let own = format!("data = {:?}\nadmin.listen = '127.0.0.1:9352'", data.path());

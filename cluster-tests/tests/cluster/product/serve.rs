@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use selvage_cluster_tests::fixture::Fixture;
-use selvage_cluster_tests::lab::api::len;
+use selvage_cluster_tests::lab::api::{TOKEN, len};
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::peer::publish_once_fast;
 use selvage_cluster_tests::lab::process::selvage;
@@ -130,7 +130,7 @@ fn one_server_keeps_its_key_and_recording_and_becomes_a_cluster() {
     let mut origins = [0, 1, 2].map(origin);
     let api = Api {
         addr: origins[2].listening("origin-2", "admin"),
-        token: String::new(),
+        token: TOKEN.to_owned(),
     };
     let is_voter = |it: &serde_json::Value| it["role"] != "learner" && it["up"] == true;
     api.until("/nodes", |it| {

@@ -265,7 +265,8 @@ fn count_requests(hours: u64) -> [usize; 4] {
     let resident = site.origins[0].peak_resident() >> 20;
     println!("{hours} hours: the origin has had {resident} MiB after a start and a page load");
     let counts = [count(), play(hours * 3_600 - 30), play(hours * 1_200)];
-    http::get_bytes(edge.admin, "/api/v1/broadcasts?stream=live/long").unwrap();
+    let listed = http::get_authorized(edge.admin, "/api/v1/broadcasts?stream=live/long");
+    assert_eq!(listed.unwrap().0, 200);
     [counts[0], counts[1], counts[2], count()]
 }
 
@@ -315,7 +316,7 @@ fn play_and_list(hours: u64, recordings: usize) -> (Duration, Duration) {
 
     let began = Instant::now();
     let (status, list) =
-        http::get(edge.admin, "/api/v1/recordings?scan=true&limit=100000").unwrap();
+        http::get_authorized(edge.admin, "/api/v1/recordings?scan=true&limit=100000").unwrap();
     let listed = began.elapsed();
     assert_eq!(
         (status, list.matches("\"stream\"").count()),

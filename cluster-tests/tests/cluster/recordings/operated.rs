@@ -123,7 +123,7 @@ impl Operated {
 #[track_caller]
 pub(super) fn cause_of(admin: SocketAddr, code: &str) -> String {
     until_ok(SOON, || {
-        let (_, text) = http::get(admin, "/api/v1/problems").unwrap();
+        let (_, text) = http::get_authorized(admin, "/api/v1/problems").unwrap();
         let all: Value = serde_json::from_str(&text).unwrap();
         let mut problems = all["problems"].as_array().into_iter().flatten();
         let found = problems.find(|it| it["code"] == code).ok_or(text)?;

@@ -180,6 +180,7 @@ fn of_two_imports_one_fails_and_an_interrupted_one_does_not_block_the_next() {
         let target = format!("/api/v1/segments/{name}?stream=live/film{position}");
         Request::new("PUT", &target)
             .body(file)
+            .authorized()
             .send(server.admin)
             .unwrap()
             .status
@@ -266,7 +267,11 @@ fn a_segment_that_a_client_stores_replaces_no_recording() {
             &format!("/api/v1/segments/{name}?stream=live/{stream}"),
         );
         assert_eq!(
-            put.body(&file).send(server.admin).unwrap().status,
+            put.body(&file)
+                .authorized()
+                .send(server.admin)
+                .unwrap()
+                .status,
             status,
             "{stream}"
         );

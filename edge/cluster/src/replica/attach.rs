@@ -392,7 +392,10 @@ mod tests {
     #[tokio::test]
     async fn an_origin_accepts_only_edges_with_a_certificate_that_it_trusts() {
         let (ours, theirs) = (authority(), authority());
-        let listener = Listener::tcp(([127, 0, 0, 1], 0).into()).await.unwrap();
+        let listener = Listener::tcp(([127, 0, 0, 1], 0).into())
+            .await
+            .unwrap()
+            .unguarded();
         let address: Address = listener.local_addr().unwrap().to_string().parse().unwrap();
         let incoming = listener.with_tls(certified(&ours, &ours).server).incoming();
         let server = node::link::server(&Settings::default())

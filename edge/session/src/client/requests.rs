@@ -218,6 +218,7 @@ impl State {
         let (path, live_only) = (grant.stream().path(), &own.context.settings.live_only);
         let may_be_recorded = window.start == PlayStart::LiveOrRecorded
             && !live_only.iter().any(|it| it.has(&path))
+            && own.context.settings.gate.channel(grant.stream()) == ::access::gate::Channel::Absent
             && !grant.stream().is_rendition()
             && !own
                 .context

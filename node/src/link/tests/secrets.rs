@@ -38,7 +38,7 @@ async fn call(address: &Address, settings: &Settings) -> Result<Channel, String>
 }
 
 #[tokio::test]
-async fn nodes_connect_if_they_share_a_secret_or_both_do_without() {
+async fn nodes_connect_if_they_share_a_secret_or_it_is_optional() {
     let (none, old, both, new): (&[_], &[_], &[_], &[_]) = (&[], &[OLD], &[OLD, NEW], &[NEW]);
     let required = "the origin requires the link secret";
     // `Ok` has the number of links without a secret.
@@ -48,9 +48,10 @@ async fn nodes_connect_if_they_share_a_secret_or_both_do_without() {
         ((both, false), (new, false), Ok(0)),
         ((old, true), (old, false), Ok(0)),
         ((old, false), (old, true), Ok(0)),
-        ((old, true), (none, false), Ok(1)),
+        ((old, true), (none, true), Ok(1)),
         ((none, false), (old, true), Ok(1)),
         ((none, false), (old, false), Err(required)),
+        ((none, false), (none, false), Err(required)),
         ((old, false), (none, false), Err("has no link secret")),
         ((old, false), (new, false), Err("wrong link secret")),
         ((old, true), (new, true), Err("wrong link secret")),

@@ -189,6 +189,11 @@ impl Recorder {
         }
     }
 
+    /// Whether the configuration records a stream.
+    pub fn is_configured(&self, key: &StreamKey) -> bool {
+        self.shared.rules.of(key).is_recorded
+    }
+
     /// Whether a stream is recorded although its publisher does not ask for that.
     pub fn is_listed(&self, key: &StreamKey) -> bool {
         let ordered = self.shared.orders.about(key);

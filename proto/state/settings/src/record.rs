@@ -23,6 +23,19 @@ pub fn time_of(tables: &Tables, stream: &StreamKey) -> u64 {
     of(tables, stream).map_or(0, |it| it.at_ms)
 }
 
+/// Decides whether a stream is recorded, unless a command has decided that. The decision is older than every command, so it neither
+/// replaces a command nor resumes a recording that an operator has stopped.
+pub fn decide(draft: &mut Draft<'_>, stream: &StreamKey, is_on: bool) {
+    let channel = ChannelName::of(stream).and_then(|name| draft.get::<Channel>(name.as_str()));
+    let stored = channel.and_then(|row| row.record);
+    let command = stored.or_else(|| draft.get::<Command>(&stream.to_string()));
+    merge(
+        draft,
+        stream,
+        command.unwrap_or(Command { at_ms: 0, is_on }),
+    );
+}
+
 /// Stores a command, unless a greater one is stored. So a late repetition changes nothing.
 pub fn merge(draft: &mut Draft<'_>, stream: &StreamKey, command: Command) {
     let key = stream.to_string();

@@ -16,7 +16,7 @@ pub struct View<'a> {
     pub name: &'a ChannelName,
     /// The channel's row.
     pub row: &'a Channel,
-    /// Whether broadcasts are recorded, by the row or else by the configuration.
+    /// Whether broadcasts are recorded.
     pub record: bool,
 }
 
