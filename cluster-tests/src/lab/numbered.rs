@@ -293,6 +293,9 @@ struct State {
     end: Option<End>,
     is_silent: bool,
     should_finish: bool,
+    should_confirm: bool,
+    /// How many frames the edge had read at the last confirmation.
+    confirmed: u32,
 }
 
 impl Encoder {
@@ -376,6 +379,20 @@ impl Encoder {
         });
     }
 
+    /// Makes a call and waits for its answer. Returns how many frames the edge has certainly read, or `None` if the publish has ended.
+    ///
+    /// # Panics
+    /// The edge does not answer.
+    #[track_caller]
+    pub fn confirm(&self) -> Option<u32> {
+        self.state.lock().should_confirm = true;
+        until_some("the edge has read the frames", SOON * 2, || {
+            let state = self.state.lock();
+            let is_over = state.end.is_some();
+            (is_over || !state.should_confirm).then_some((!is_over).then_some(state.confirmed))
+        })
+    }
+
     /// Sends no further frame, and keeps the publish open. Returns the last frame.
     pub fn stop_sending(&self) -> Option<FrameId> {
         self.state.lock().is_silent = true;
@@ -433,6 +450,13 @@ fn publish(
             Ok(code) => return Ok(End::Evicted(code)),
             Err(error) if is_timeout(&error) => {}
             Err(error) => return Err(error),
+        }
+        if state.lock().should_confirm {
+            raw.socket().set_read_timeout(Some(SOON))?;
+            raw.call(0, "releaseStream", &[Amf::Null, Amf::text("another")])?;
+            raw.socket().set_read_timeout(Some(Duration::from_millis(1)))?;
+            let mut state = state.lock();
+            (state.should_confirm, state.confirmed) = (false, number);
         }
         let mut state = state.lock();
         if state.should_finish {

@@ -1,4 +1,6 @@
-//! The simulator's model of privacy judges `selvage serve`.
+//! The simulator's model of privacy judges `selvage serve`. [`cluster`] adds live outlets and faults.
+
+mod cluster;
 
 use std::collections::BTreeSet;
 use std::fs;

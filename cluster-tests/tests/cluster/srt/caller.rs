@@ -99,10 +99,16 @@ impl Caller {
 
     /// Keeps the connection alive for a moment. Returns the bytes of the stream that have arrived, or `None` once it is closed.
     pub(crate) fn step(&mut self) -> Option<usize> {
+        self.step_with(|_| {})
+    }
+
+    /// As [`Self::step`], and shows the bytes to `look`.
+    pub(crate) fn step_with(&mut self, mut look: impl FnMut(&[u8])) -> Option<usize> {
         let (mut datagram, mut bytes) = ([0; 1500], 0);
         let mut count = |received: Received<'_>| {
             if let Received::Payload(payload) = received {
                 bytes += payload.len();
+                look(payload);
             }
         };
         if let Ok(length) = self.socket.recv(&mut datagram) {
