@@ -118,11 +118,8 @@ impl Chats {
                 chat_of(&channel, row.broadcast, row.tag),
                 self.raft.state().await?,
             );
-            let sizes = state
-                .ledger()
-                .slots(&chat.key(Part::Lines))
-                .map(|(_, value)| value.0.len());
-            let sizes: Vec<_> = sizes.collect();
+            let key = chat.key(Part::Lines);
+            let sizes = Vec::from_iter(state.ledger().slots(&key).map(|(_, value)| value.0.len()));
             let has_room = saved(state.ledger().tables(), &chat).bytes < SAVED_BYTES_MAX;
             if has_room && Room::overflows(sizes.len(), sizes.iter().sum()) {
                 let page = room(state.ledger(), &chat, &[Part::Lines]).overflow();
