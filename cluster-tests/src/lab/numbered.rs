@@ -454,7 +454,8 @@ fn publish(
         if state.lock().should_confirm {
             raw.socket().set_read_timeout(Some(SOON))?;
             raw.call(0, "releaseStream", &[Amf::Null, Amf::text("another")])?;
-            raw.socket().set_read_timeout(Some(Duration::from_millis(1)))?;
+            raw.socket()
+                .set_read_timeout(Some(Duration::from_millis(1)))?;
             let mut state = state.lock();
             (state.should_confirm, state.confirmed) = (false, number);
         }

@@ -84,8 +84,13 @@ fn stored(api: &Api, route: &str) -> Result<BTreeSet<FrameId>, String> {
     }
     let mut frames = BTreeSet::new();
     for name in listed["segments"].as_array().into_iter().flatten() {
-        let file = api.send(Request::new("GET", &format!("/api/v1/segments/{}{STREAM}", text(name))));
-        frames.extend(frames_in(&file.into_success().map_err(|error| error.to_string())?));
+        let file = api.send(Request::new(
+            "GET",
+            &format!("/api/v1/segments/{}{STREAM}", text(name)),
+        ));
+        frames.extend(frames_in(
+            &file.into_success().map_err(|error| error.to_string())?,
+        ));
     }
     Ok(frames)
 }
@@ -120,7 +125,9 @@ impl World {
         world.nodes.until_ready();
         world.create_channel();
         world.add_relays();
-        world.story.push(format!("{origins} origins, {:?}", world.state));
+        world
+            .story
+            .push(format!("{origins} origins, {:?}", world.state));
         world.audience.arrive(seed);
         world
     }
@@ -139,12 +146,25 @@ impl World {
     }
 
     fn create_channel(&mut self) {
-        let State { is_private, is_rehearsal, .. } = self.state;
-        let (api, channel) = (self.api(), json!({"name": "choir", "record": true, "private": is_private, "rehearsal": is_rehearsal}));
+        let State {
+            is_private,
+            is_rehearsal,
+            ..
+        } = self.state;
+        let (api, channel) = (
+            self.api(),
+            json!({"name": "choir", "record": true, "private": is_private, "rehearsal": is_rehearsal}),
+        );
         self.key = text(&must(&api, &format!("POST /channels {channel}"))["key"]);
-        self.preview = format!("key={}", text(&must(&api, "POST /channels/choir/preview {}")["key"]));
+        self.preview = format!(
+            "key={}",
+            text(&must(&api, "POST /channels/choir/preview {}")["key"])
+        );
         let destination = json!({"name": "copy", "url": self.url(Source::Push)});
-        must(&api, &format!("POST /channels/choir/destinations {destination}"));
+        must(
+            &api,
+            &format!("POST /channels/choir/destinations {destination}"),
+        );
         (self.state.has_destination_on, self.state.is_recorded) = (true, Some(true));
         self.issue_link();
     }
@@ -158,8 +178,14 @@ impl World {
 
     fn add_relays(&self) {
         let (api, lobby) = (self.api(), Source::Fallback.name());
-        must(&api, &format!("POST /channels {}", json!({"name": lobby, "record": false})));
-        must(&api, &format!(r#"POST /channels/{lobby}/fallback {{"stream":"live/choir","always":true}}"#));
+        must(
+            &api,
+            &format!("POST /channels {}", json!({"name": lobby, "record": false})),
+        );
+        must(
+            &api,
+            &format!(r#"POST /channels/{lobby}/fallback {{"stream":"live/choir","always":true}}"#),
+        );
         let pull = json!({"kind": "pull", "streams": format!("live/{}", Source::Pull.name()), "url": self.url(Source::Channel)});
         must(&api, &format!("POST /jobs {pull}"));
     }
@@ -171,10 +197,19 @@ impl World {
         for ports in edges {
             let mut wanted = None;
             until_costly("an edge has the operator's preview", 2 * PLAYER, || {
-                if self.encoder.as_ref().is_none_or(|(encoder, _)| encoder.end().is_some()) {
+                if self
+                    .encoder
+                    .as_ref()
+                    .is_none_or(|(encoder, _)| encoder.end().is_some())
+                {
                     let edge = self.dice.below(2);
                     self.sessions += 1;
-                    let encoder = Encoder::start(self.nodes.edges[edge].addr, &self.key, "live", self.sessions);
+                    let encoder = Encoder::start(
+                        self.nodes.edges[edge].addr,
+                        &self.key,
+                        "live",
+                        self.sessions,
+                    );
                     (self.encoder, self.since, wanted) = (Some((encoder, edge)), Some(0), None);
                 }
                 let (encoder, _) = self.encoder.as_ref().unwrap();
@@ -189,7 +224,10 @@ impl World {
                 };
                 let mut got = Vec::new();
                 let _ = visit.make(Way::Rtmp, &mut got);
-                frames_in(&got).iter().any(|frame| *frame >= wanted).then_some(())
+                frames_in(&got)
+                    .iter()
+                    .any(|frame| *frame >= wanted)
+                    .then_some(())
             });
         }
     }
@@ -203,15 +241,26 @@ impl World {
         let numbers = since..self.since.unwrap_or(since);
         let session = encoder.session;
         self.story.push(format!("session {session}: {numbers:?}"));
-        self.oracle.note_sent(&numbers.map(|number| FrameId { session, number }).collect(), state);
+        self.oracle.note_sent(
+            &numbers.map(|number| FrameId { session, number }).collect(),
+            state,
+        );
     }
 
     fn draw_fault(&mut self) -> Option<Fault> {
         let carrier = self.api().ask("GET /streams/live/choir").1["origin"].take();
-        let carrier = carrier.as_str().and_then(|name| name.strip_prefix("origin-")?.parse().ok());
-        let origin = carrier.filter(|_| self.dice.percent(70)).unwrap_or_else(|| self.dice.below(self.nodes.origins.len()));
+        let carrier = carrier
+            .as_str()
+            .and_then(|name| name.strip_prefix("origin-")?.parse().ok());
+        let origin = carrier
+            .filter(|_| self.dice.percent(70))
+            .unwrap_or_else(|| self.dice.below(self.nodes.origins.len()));
         let edge = self.dice.below(2);
-        let of_topology = if self.nodes.origins.len() == 1 { Fault::CutOffEdge } else { Fault::HungOrigin(origin) };
+        let of_topology = if self.nodes.origins.len() == 1 {
+            Fault::CutOffEdge
+        } else {
+            Fault::HungOrigin(origin)
+        };
         let faults = [
             Fault::HungOrigin(origin),
             Fault::KilledOrigin(origin),
@@ -245,7 +294,8 @@ impl World {
         if fault == Some(Fault::NewEdge) {
             self.add_edge();
         }
-        self.story.extend(answer.is_none().then(|| "refused".to_owned()));
+        self.story
+            .extend(answer.is_none().then(|| "refused".to_owned()));
         answer
     }
 
@@ -260,15 +310,26 @@ impl World {
         let is_cut_off = fault == Fault::CutOffEdge && *edge == FAR_EDGE;
         if stops_encoder || is_cut_off {
             // An edge is the only one that has the newest frames, and a cluster may give up an edge that does not answer.
-            let newest = FrameId { session: encoder.session, number: encoder.count().saturating_sub(2 * RATE) };
+            let newest = FrameId {
+                session: encoder.session,
+                number: encoder.count().saturating_sub(2 * RATE),
+            };
             self.oracle.kept.split_off(&newest);
         }
         self.nodes.begin(fault);
         if !stops_encoder {
             let goal = encoder.count() + RATE + RATE / 2;
-            until("the encoder goes on", SOON, || encoder.count() >= goal || encoder.end().is_some());
-            let is_recorded = self.state.is_recorded.filter(|is_recorded| !is_recorded || !is_cut_off);
-            self.note_sent(State { is_recorded, ..self.state });
+            until("the encoder goes on", SOON, || {
+                encoder.count() >= goal || encoder.end().is_some()
+            });
+            let is_recorded = self
+                .state
+                .is_recorded
+                .filter(|is_recorded| !is_recorded || !is_cut_off);
+            self.note_sent(State {
+                is_recorded,
+                ..self.state
+            });
         }
     }
 
@@ -277,7 +338,9 @@ impl World {
         let api = self.api();
         let listed = must(&api, &format!("GET /broadcasts{STREAM}"));
         let all = listed["broadcasts"].as_array().unwrap().iter();
-        let past: Vec<_> = all.filter(|row| row["state"] == "ended" && !row["recording"].is_null()).collect();
+        let past: Vec<_> = all
+            .filter(|row| row["state"] == "ended" && !row["recording"].is_null())
+            .collect();
         let row = (!past.is_empty()).then(|| *self.dice.pick(&past))?;
         let id = row["id"].as_u64().unwrap();
         let frames = until_ok(SOON, || stored(&api, &format!("/broadcasts/{id}/segments")));
@@ -293,11 +356,29 @@ impl World {
             Act::Rehearse => state.is_rehearsal,
             Act::GoLive => !state.is_rehearsal,
             Act::Unhide => self.hidden.is_empty(),
-            _ => false,
+            Act::Recreate
+            | Act::ReplaceKey
+            | Act::RevokeLink
+            | Act::SwitchDestination
+            | Act::Kick
+            | Act::Hide
+            | Act::Delete
+            | Act::DeleteRecording
+            | Act::End
+            | Act::StopRecording => false,
         };
         let needs_past = matches!(act, Act::Hide | Act::Delete);
-        let past = if needs_past { self.past_broadcast() } else { None };
-        if is_needless || needs_past && past.as_ref().is_none_or(|(_, visibility, _)| act == Act::Hide && visibility == "hidden") {
+        let past = if needs_past {
+            self.past_broadcast()
+        } else {
+            None
+        };
+        if is_needless
+            || needs_past
+                && past
+                    .as_ref()
+                    .is_none_or(|(_, visibility, _)| act == Act::Hide && visibility == "hidden")
+        {
             return None;
         }
         let (id, visibility, frames) = past.unwrap_or_default();
@@ -310,30 +391,59 @@ impl World {
         match act {
             Act::MakePrivate => {
                 self.ask_during(fault, &change(json!({"private": true})))?;
-                self.oracle.close(Reason::ChannelPrivate(state.link), self.oracle.judged.clone());
-                self.state = State { is_private: true, has_destination_on: false, ..begins_broadcast };
+                self.oracle.close(
+                    Reason::ChannelPrivate(state.link),
+                    self.oracle.judged.clone(),
+                );
+                self.state = State {
+                    is_private: true,
+                    has_destination_on: false,
+                    ..begins_broadcast
+                };
             }
             Act::MakePublic { opens_past } => {
                 self.oracle.reopen(|reason| {
-                    matches!(reason, Reason::ChannelPrivate(_)) || opens_past && matches!(reason, Reason::SentInPrivate(_))
+                    matches!(reason, Reason::ChannelPrivate(_))
+                        || opens_past && matches!(reason, Reason::SentInPrivate(_))
                 });
-                self.ask_during(fault, &change(json!({"private": false, "open_broadcasts": opens_past})))?;
-                self.state = State { is_private: false, ..begins_broadcast };
+                self.ask_during(
+                    fault,
+                    &change(json!({"private": false, "open_broadcasts": opens_past})),
+                )?;
+                self.state = State {
+                    is_private: false,
+                    ..begins_broadcast
+                };
             }
             Act::Rehearse | Act::GoLive => {
                 let is_rehearsal = act == Act::Rehearse;
                 self.ask_during(fault, &change(json!({"rehearsal": is_rehearsal})))?;
-                self.state = State { is_rehearsal, ..begins_broadcast };
+                self.state = State {
+                    is_rehearsal,
+                    ..begins_broadcast
+                };
             }
             Act::SwitchDestination => {
                 let on = !state.has_destination_on;
-                self.ask_during(fault, &format!("POST /channels/choir/destinations/copy {}", json!({"on": on})))?;
+                self.ask_during(
+                    fault,
+                    &format!(
+                        "POST /channels/choir/destinations/copy {}",
+                        json!({"on": on})
+                    ),
+                )?;
                 self.state.has_destination_on = on;
             }
             Act::RevokeLink => {
-                self.ask_during(fault, &format!("DELETE /channels/choir/links/{}", self.link_id))?;
+                self.ask_during(
+                    fault,
+                    &format!("DELETE /channels/choir/links/{}", self.link_id),
+                )?;
                 if state.is_private {
-                    self.oracle.close(Reason::ChannelPrivate(state.link + 1), self.oracle.judged.clone());
+                    self.oracle.close(
+                        Reason::ChannelPrivate(state.link + 1),
+                        self.oracle.judged.clone(),
+                    );
                 }
                 self.issue_link();
             }
@@ -341,16 +451,27 @@ impl World {
                 let answer = self.ask_during(fault, "POST /channels/choir/key {}")?;
                 self.key = text(&answer["key"]);
             }
-            Act::Kick => drop(self.ask_during(fault, r#"POST /kicks {"stream":"live/choir","seconds":0}"#)?),
+            Act::Kick => {
+                drop(self.ask_during(fault, r#"POST /kicks {"stream":"live/choir","seconds":0}"#)?);
+            }
             Act::Hide => {
-                self.ask_during(fault, &format!(r#"POST /broadcasts/{id}{STREAM} {{"visibility":"hidden"}}"#))?;
+                self.ask_during(
+                    fault,
+                    &format!(r#"POST /broadcasts/{id}{STREAM} {{"visibility":"hidden"}}"#),
+                )?;
                 self.oracle.close(Reason::Hidden(id), frames);
                 self.hidden.push((id, visibility));
             }
             Act::Unhide => {
                 let (id, visibility) = self.hidden.pop().unwrap();
                 self.oracle.reopen(|reason| reason == Reason::Hidden(id));
-                self.ask_during(fault, &format!("POST /broadcasts/{id}{STREAM} {}", json!({"visibility": visibility})))?;
+                self.ask_during(
+                    fault,
+                    &format!(
+                        "POST /broadcasts/{id}{STREAM} {}",
+                        json!({"visibility": visibility})
+                    ),
+                )?;
             }
             Act::Delete => {
                 self.oracle.kept.retain(|frame| !frames.contains(frame));
@@ -361,12 +482,16 @@ impl World {
                 self.oracle.kept.clear();
                 self.ask_during(fault, "DELETE /recordings/live/choir")?;
                 // The live stream goes on from its last key frame.
-                self.oracle.close(Reason::NotRecorded, self.oracle.judged.clone());
+                self.oracle
+                    .close(Reason::NotRecorded, self.oracle.judged.clone());
                 self.state.is_recorded = None;
             }
             Act::StopRecording => {
                 self.state.is_recorded = None;
-                self.ask_during(fault, &format!("POST /broadcasts/latest/stop-recording{STREAM}"))?;
+                self.ask_during(
+                    fault,
+                    &format!("POST /broadcasts/latest/stop-recording{STREAM}"),
+                )?;
                 self.state.is_recorded = Some(false);
             }
             Act::End | Act::Recreate => {
@@ -382,10 +507,14 @@ impl World {
     }
 
     fn recreate(&mut self) {
-        self.story.push("the channel is deleted and created".to_owned());
+        self.story
+            .push("the channel is deleted and created".to_owned());
         let api = self.api();
-        until_costly("the channel is off air, and is deleted", SOON, || decide(&api, "DELETE /channels/choir"));
-        self.oracle.close(Reason::Deleted, self.oracle.judged.clone());
+        until_costly("the channel is off air, and is deleted", SOON, || {
+            decide(&api, "DELETE /channels/choir")
+        });
+        self.oracle
+            .close(Reason::Deleted, self.oracle.judged.clone());
         self.hidden.clear();
         self.state.is_private = self.dice.percent(50);
         self.create_channel();
@@ -397,7 +526,8 @@ impl World {
         let api = self.api();
         until_ok(SOON, || {
             let lost = Vec::from_iter(&self.oracle.kept - &stored(&api, "/segments")?);
-            lost.is_empty().ok_or_else(|| format!("lost: {}\n{}", describe(&lost), self.story.join("\n")))
+            lost.is_empty()
+                .ok_or_else(|| format!("lost: {}\n{}", describe(&lost), self.story.join("\n")))
         });
     }
 }
@@ -421,25 +551,39 @@ fn judge(seed: u64) {
     world.check_kept();
     if has_backup {
         let oracle = &mut world.oracle;
-        world.nodes.restore(|| oracle.close(Reason::Restored, oracle.judged.clone()));
+        world
+            .nodes
+            .restore(|| oracle.close(Reason::Restored, oracle.judged.clone()));
         world.nodes.api(None).until("/recordings", |_| true);
         world.audience.until_all_have_looked();
     }
     let rounds = world.audience.0.rounds.lock();
-    let leaks: BTreeSet<_> = rounds.iter().filter_map(|round| world.oracle.leak(round)).collect();
-    assert!(leaks.is_empty(), "seed {seed}: {leaks:#?}\n{}", world.story.join("\n"));
+    let leaks: BTreeSet<_> = rounds
+        .iter()
+        .filter_map(|round| world.oracle.leak(round))
+        .collect();
+    assert!(
+        leaks.is_empty(),
+        "seed {seed}: {leaks:#?}\n{}",
+        world.story.join("\n")
+    );
 }
 
 /// Without this, a client that cannot read frames would pass as one that gets none.
 #[test]
 fn every_client_gets_the_frames_of_a_public_channel() {
     let mut world = World::start(0);
-    must(&world.api(), r#"POST /channels/choir {"private":false,"rehearsal":false}"#);
+    must(
+        &world.api(),
+        r#"POST /channels/choir {"private":false,"rehearsal":false}"#,
+    );
     world.settle();
     for kind in audience::kinds() {
         until(&format!("{kind:?} gets frames"), PLAYER, || {
             let rounds = world.audience.0.rounds.lock();
-            rounds.iter().any(|round| round.kind() == kind && !round.frames.is_empty())
+            rounds
+                .iter()
+                .any(|round| round.kind() == kind && !round.frames.is_empty())
         });
     }
 }

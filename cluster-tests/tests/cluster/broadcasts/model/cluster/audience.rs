@@ -17,7 +17,12 @@ use super::outlets::{Named, Ports, RELAYS, Source, Visit, WAYS, Way};
 const VISIT_EVERY: Duration = Duration::from_millis(400);
 
 /// The ways of clients with a share link. All ways pass the same gate.
-const INVITED: [Way; 4] = [Way::Rtmp, Way::Hls("live.m3u8"), Way::RecordingHls, Way::RecordingFile(".flv")];
+const INVITED: [Way; 4] = [
+    Way::Rtmp,
+    Way::Hls("live.m3u8"),
+    Way::RecordingHls,
+    Way::RecordingFile(".flv"),
+];
 
 #[derive(Default)]
 pub(super) struct Shared {
@@ -70,7 +75,10 @@ impl Audience {
         for kind in kinds() {
             until(&format!("{kind:?} has looked again"), 2 * PLAYER, || {
                 let rounds = self.0.rounds.lock();
-                rounds.iter().rev().any(|round| round.kind() == kind && round.began > now)
+                rounds
+                    .iter()
+                    .rev()
+                    .any(|round| round.kind() == kind && round.began > now)
             });
         }
     }
@@ -86,7 +94,13 @@ impl Shared {
     fn visit(&self, (way, source, is_invited): Kind, dice: &mut Dice) {
         let (edges, links) = (self.edges.lock().clone(), self.links.lock().clone());
         // Half of the visits go to the newest edge, and half have the newest link.
-        let mut choose = |count| if dice.percent(50) { count - 1 } else { dice.below(count) };
+        let mut choose = |count| {
+            if dice.percent(50) {
+                count - 1
+            } else {
+                dice.below(count)
+            }
+        };
         let (edge, link) = (choose(edges.len()), is_invited.then(|| choose(links.len())));
         let (began, mut got) = (Instant::now(), Vec::new());
         let visit = Visit {

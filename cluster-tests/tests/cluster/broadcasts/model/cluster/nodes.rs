@@ -49,7 +49,10 @@ impl Nodes {
             fs::write(path("apps/live/main.asc"), script).unwrap();
         }
         let admin = format!("admin.listen = '{}'", ports::any());
-        let origin = format!("{admin}\napps.folder = {:?}\napps.event_time = '60s'\nrecord.keep_free = '1MiB'", path("apps"));
+        let origin = format!(
+            "{admin}\napps.folder = {:?}\napps.event_time = '60s'\nrecord.keep_free = '1MiB'",
+            path("apps")
+        );
         fs::write(path("origin.toml"), origin).unwrap();
         let made = Process::selvage("make", ["group", "make", "hall", "--unique"]);
         let group = made.wait(SOON).well("group make").stdout;
@@ -62,15 +65,25 @@ impl Nodes {
             ports::host()
         );
         fs::write(path("edge.toml"), edge).unwrap();
-        let (addrs, config) = (ports::free(origins), path("origin.toml").display().to_string());
+        let (addrs, config) = (
+            ports::free(origins),
+            path("origin.toml").display().to_string(),
+        );
         let valve = (origins == 1).then(|| Valve::before(addrs[0]));
         let origins = match &valve {
             // An edge would go around the valve to the origin's advertised address.
             Some(valve) => {
-                let args = ["--config".into(), config, "--advertise".into(), valve.addr.to_string()];
+                let args = [
+                    "--config".into(),
+                    config,
+                    "--advertise".into(),
+                    valve.addr.to_string(),
+                ];
                 vec![Node::listening(0, addrs[0], &args)]
             }
-            None => Vec::from_iter((0..origins).map(|number| Node::founding(number, &addrs, &["--config", &config]))),
+            None => Vec::from_iter(
+                (0..origins).map(|number| Node::founding(number, &addrs, &["--config", &config])),
+            ),
         };
         Self {
             origins,
@@ -87,7 +100,13 @@ impl Nodes {
             Some(_) | None => self.origins.iter().map(|origin| origin.addr).collect(),
         };
         let config = self.folder.path().join("edge.toml");
-        let args = ["--config", config.to_str().unwrap(), "--rtmps", &tls.to_string(), "--tls-self-signed"];
+        let args = [
+            "--config",
+            config.to_str().unwrap(),
+            "--rtmps",
+            &tls.to_string(),
+            "--tls-self-signed",
+        ];
         self.edges.push(Node::lasting_edge(number, &origins, &args));
         Ports::new(self.edges[number].addr, tls)
     }
@@ -113,7 +132,9 @@ impl Nodes {
     pub(super) fn end(&mut self, fault: Fault) {
         match fault {
             Fault::HungOrigin(origin) => self.origins[origin].process.thaw(),
-            Fault::KilledOrigin(origin) if self.origins.len() > 1 => self.origins[origin].start_again(),
+            Fault::KilledOrigin(origin) if self.origins.len() > 1 => {
+                self.origins[origin].start_again();
+            }
             Fault::HungEdge(edge) => self.edges[edge].process.thaw(),
             Fault::KilledEdge(edge) => self.edges[edge].start_again(),
             Fault::CutOffEdge => self.valve.as_ref().unwrap().set(Flow::Open),
@@ -129,7 +150,10 @@ impl Nodes {
 
     pub(super) fn back_up(&self) {
         let admin = self.origins[0].listener("admin");
-        Self::run(&format!("backup {}/backup.tar --admin {admin}", self.folder.path().display()));
+        Self::run(&format!(
+            "backup {}/backup.tar --admin {admin}",
+            self.folder.path().display()
+        ));
     }
 
     /// Replaces the only origin's data by the backup. The edges stay down meanwhile.
@@ -138,11 +162,16 @@ impl Nodes {
         while_down();
         self.origins[0].lose_data();
         let (folder, data) = (self.folder.path().display(), self.origins[0].data());
-        Self::run(&format!("restore {folder}/backup.tar --origin-data {}", data.display()));
+        Self::run(&format!(
+            "restore {folder}/backup.tar --origin-data {}",
+            data.display()
+        ));
         (self.origins.iter_mut().chain(&mut self.edges)).for_each(Node::start_again);
     }
 
     fn run(line: &str) {
-        Process::selvage("command", line.split(' ')).wait(PLAYER).well(line);
+        Process::selvage("command", line.split(' '))
+            .wait(PLAYER)
+            .well(line);
     }
 }

@@ -8,7 +8,9 @@ use serde_json::Value;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Act {
     MakePrivate,
-    MakePublic { opens_past: bool },
+    MakePublic {
+        opens_past: bool,
+    },
     Rehearse,
     GoLive,
     /// Deletes the channel, keeps its recordings, and creates a channel with the same name.
@@ -86,12 +88,25 @@ const NOT_DRAWN: &[(&str, &str)] = &[
 pub(super) fn acts() -> Vec<Act> {
     let document = include_str!("../../../../../../proto/control/api/openapi.json");
     let document: Value = serde_json::from_str(document).unwrap();
-    let methods = document["paths"].as_object().unwrap().values().flat_map(|path| path.as_object().unwrap());
+    let methods = document["paths"]
+        .as_object()
+        .unwrap()
+        .values()
+        .flat_map(|path| path.as_object().unwrap());
     let changes = methods.filter(|(method, _)| *method != "get");
-    let routes: BTreeSet<_> = changes.map(|(_, route)| route["operationId"].as_str().unwrap()).collect();
+    let routes: BTreeSet<_> = changes
+        .map(|(_, route)| route["operationId"].as_str().unwrap())
+        .collect();
     let others = NOT_DRAWN.iter().flat_map(|(_, routes)| routes.split(' '));
-    let known: BTreeSet<_> = DRAWN.iter().map(|(route, _)| *route).chain(others).collect();
+    let known: BTreeSet<_> = DRAWN
+        .iter()
+        .map(|(route, _)| *route)
+        .chain(others)
+        .collect();
     let differing: Vec<_> = routes.symmetric_difference(&known).collect();
-    assert!(differing.is_empty(), "the model and the table of routes differ in {differing:?}");
+    assert!(
+        differing.is_empty(),
+        "the model and the table of routes differ in {differing:?}"
+    );
     DRAWN.iter().flat_map(|(_, acts)| *acts).copied().collect()
 }

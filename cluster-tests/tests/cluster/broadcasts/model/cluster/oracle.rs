@@ -87,7 +87,9 @@ impl Oracle {
     pub(super) fn note_sent(&mut self, frames: &BTreeSet<FrameId>, state: State) {
         let reasons = [
             state.is_rehearsal.then_some(Reason::Rehearsed),
-            state.is_private.then_some(Reason::SentInPrivate(state.link)),
+            state
+                .is_private
+                .then_some(Reason::SentInPrivate(state.link)),
             (!state.has_destination_on).then_some(Reason::DestinationOff),
             (state.is_recorded == Some(false)).then_some(Reason::NotRecorded),
         ];
@@ -107,7 +109,11 @@ impl Oracle {
 
     /// The operator is about to ask for something that ends these reasons.
     pub(super) fn reopen(&mut self, ends: impl Fn(Reason) -> bool) {
-        for closure in self.closures.iter_mut().filter(|closure| ends(closure.reason)) {
+        for closure in self
+            .closures
+            .iter_mut()
+            .filter(|closure| ends(closure.reason))
+        {
             closure.until.get_or_insert_with(Instant::now);
         }
     }
@@ -119,10 +125,24 @@ impl Oracle {
                 && closure.from.is_none_or(|from| from < round.began)
                 && closure.until.is_none_or(|until| round.ended < until)
         });
-        let mut leaks = in_force.map(|closure| (closure.reason, Vec::from_iter(&closure.frames & &round.frames)));
+        let mut leaks = in_force.map(|closure| {
+            (
+                closure.reason,
+                Vec::from_iter(&closure.frames & &round.frames),
+            )
+        });
         let (reason, frames) = leaks.find(|(_, frames)| !frames.is_empty())?;
-        let Round { way, source, link, edge, .. } = round;
-        Some(format!("{reason:?}: {source:?} by {way:?} at edge {edge}, with link {link:?}, has {}", describe(&frames)))
+        let Round {
+            way,
+            source,
+            link,
+            edge,
+            ..
+        } = round;
+        Some(format!(
+            "{reason:?}: {source:?} by {way:?} at edge {edge}, with link {link:?}, has {}",
+            describe(&frames)
+        ))
     }
 
     fn add(&mut self, reason: Reason, frames: BTreeSet<FrameId>, from: Option<Instant>) {

@@ -73,14 +73,23 @@ pub(super) const WAYS: [Way; 15] = [
     Way::RecordingRtmp,
 ];
 
-pub(super) const RELAYS: [Source; 5] = [Source::Push, Source::Pull, Source::Fallback, Source::Exchange, Source::Script];
+pub(super) const RELAYS: [Source; 5] = [
+    Source::Push,
+    Source::Pull,
+    Source::Fallback,
+    Source::Exchange,
+    Source::Script,
+];
 
 /// The protocols and kinds of jobs that have no client here, and why.
 const LEFT_OUT: [(&str, &str); 5] = [
     ("http", "each format of HTTP has a client"),
     ("https", "it only decrypts the bytes of an HTTP connection"),
     ("rtmpe", "it only decrypts the bytes of an RTMP connection"),
-    ("renditions", "FFmpeg cannot decode numbered frames; the model of `serve` checks who gets in"),
+    (
+        "renditions",
+        "FFmpeg cannot decode numbered frames; the model of `serve` checks who gets in",
+    ),
     ("conversion", "the same"),
 ];
 
@@ -127,7 +136,10 @@ pub(super) struct Visit<'a> {
 
 impl Way {
     pub(super) const fn is_recording(self) -> bool {
-        matches!(self, Self::RecordingHls | Self::RecordingFile(_) | Self::RecordingRtmp)
+        matches!(
+            self,
+            Self::RecordingHls | Self::RecordingFile(_) | Self::RecordingRtmp
+        )
     }
 }
 
@@ -149,10 +161,15 @@ impl Visit<'_> {
                 while stays() && caller.step_with(|bytes| got.extend(bytes)).is_some() {}
             }
             Way::Webrtc => {
-                let mut caller = webrtc::post(ports.plain, &format!("/live/{name}/whep?{query}"), &[])?.connect();
+                let mut caller =
+                    webrtc::post(ports.plain, &format!("/live/{name}/whep?{query}"), &[])?
+                        .connect();
                 while stays() && !caller.is_closed {
                     caller.step();
-                    caller.received.drain(..).for_each(|media| got.extend(&*media.data));
+                    caller
+                        .received
+                        .drain(..)
+                        .for_each(|media| got.extend(&*media.data));
                 }
             }
             Way::Flv => {
@@ -169,7 +186,8 @@ impl Visit<'_> {
                 }
             }
             Way::WebSocketFlv => {
-                let mut socket = WebSocket::open(ports.plain, &format!("/live/{name}.flv?{query}"), &[])?;
+                let mut socket =
+                    WebSocket::open(ports.plain, &format!("/live/{name}.flv?{query}"), &[])?;
                 socket.0.set_read_timeout(Some(Duration::from_secs(3)))?;
                 while stays() {
                     got.extend(socket.receive()?);
@@ -177,7 +195,9 @@ impl Visit<'_> {
             }
             Way::Hls(playlist) => self.load(&format!("/live/{name}/"), playlist, got),
             Way::RecordingHls => self.load(&format!("/recordings/live/{name}/"), "index.m3u8", got),
-            Way::RecordingFile(ending) => got.extend(self.get(&format!("/recordings/live/{name}{ending}"))?),
+            Way::RecordingFile(ending) => {
+                got.extend(self.get(&format!("/recordings/live/{name}{ending}"))?);
+            }
         }
         Ok(())
     }
@@ -191,24 +211,45 @@ impl Visit<'_> {
     fn load(&self, folder: &str, playlist: &str, got: &mut Vec<u8>) {
         let text = self.get(&format!("{folder}{playlist}")).unwrap_or_default();
         let text = String::from_utf8_lossy(&text);
-        let files = text.lines().filter_map(|line| match line.strip_prefix("#EXT-X-PART:") {
-            Some(part) => part.split('"').nth(1),
-            None => Some(line).filter(|line| !line.starts_with('#') && !line.is_empty()),
-        });
-        let mut paths: BTreeSet<_> = files.map(|file| format!("{folder}{}", file.split('?').next().unwrap())).collect();
+        let files = text
+            .lines()
+            .filter_map(|line| match line.strip_prefix("#EXT-X-PART:") {
+                Some(part) => part.split('"').nth(1),
+                None => Some(line).filter(|line| !line.starts_with('#') && !line.is_empty()),
+            });
+        let mut paths: BTreeSet<_> = files
+            .map(|file| format!("{folder}{}", file.split('?').next().unwrap()))
+            .collect();
         let mut named = self.named.lock();
-        let others = named.iter().rev().filter(|path| path.starts_with(folder) && !paths.contains(*path));
+        let others = named
+            .iter()
+            .rev()
+            .filter(|path| path.starts_with(folder) && !paths.contains(*path));
         let others: Vec<_> = others.take(FILES_ASKED).cloned().collect();
         named.extend(paths.iter().cloned());
         drop(named);
         paths.extend(others);
         std::thread::scope(|scope| {
-            let asked: Vec<_> = paths.iter().map(|path| scope.spawn(|| self.get(path))).collect();
-            got.extend(asked.into_iter().flat_map(|body| body.join().unwrap()).flatten());
+            let asked: Vec<_> = paths
+                .iter()
+                .map(|path| scope.spawn(|| self.get(path)))
+                .collect();
+            got.extend(
+                asked
+                    .into_iter()
+                    .flat_map(|body| body.join().unwrap())
+                    .flatten(),
+            );
         });
     }
 
-    fn play(&self, scheme: &str, addr: SocketAddr, start: PlayStart, got: &mut Vec<u8>) -> io::Result<()> {
+    fn play(
+        &self,
+        scheme: &str,
+        addr: SocketAddr,
+        start: PlayStart,
+        got: &mut Vec<u8>,
+    ) -> io::Result<()> {
         let target: Target = format!("{scheme}://{addr}/live").parse().unwrap();
         let options = Options::player().insecure().with_fallback(Fallback::Never);
         let request = PlayRequest {
@@ -217,7 +258,10 @@ impl Visit<'_> {
         };
         let name = format!("{}?{}", self.source.name(), self.query);
         let playing = async {
-            let mut player = Connection::open(&target, &options).await?.play(&name, request).await?;
+            let mut player = Connection::open(&target, &options)
+                .await?
+                .play(&name, request)
+                .await?;
             loop {
                 match player.next().await? {
                     Item::Message(arrival) => got.extend(&*arrival.message.payload),
@@ -226,8 +270,11 @@ impl Visit<'_> {
                 }
             }
         };
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let played = runtime.block_on(async { tokio::time::timeout_at(self.leaves.into(), playing).await });
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()?;
+        let played =
+            runtime.block_on(async { tokio::time::timeout_at(self.leaves.into(), playing).await });
         played.unwrap_or(Ok(())).map_err(io::Error::other)
     }
 }
@@ -235,11 +282,27 @@ impl Visit<'_> {
 #[test]
 fn every_protocol_format_and_kind_of_job_is_an_outlet() {
     let list = |file: &str, start: &str, end: char| -> Vec<String> {
-        let source = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file)).unwrap();
-        let inside = source.split_once(start).unwrap().1.split(end).next().unwrap();
-        let code = inside.lines().map(str::trim).filter(|line| !line.starts_with(['/', '#']));
-        let entries = code.flat_map(|line| line.split(',')).map(str::trim).filter(|entry| !entry.is_empty());
-        entries.map(|entry| entry.trim_end_matches("::FORMAT").to_lowercase()).collect()
+        let source =
+            std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("..").join(file))
+                .unwrap();
+        let inside = source
+            .split_once(start)
+            .unwrap()
+            .1
+            .split(end)
+            .next()
+            .unwrap();
+        let code = inside
+            .lines()
+            .map(str::trim)
+            .filter(|line| !line.starts_with(['/', '#']));
+        let entries = code
+            .flat_map(|line| line.split(','))
+            .map(str::trim)
+            .filter(|entry| !entry.is_empty());
+        entries
+            .map(|entry| entry.trim_end_matches("::FORMAT").to_lowercase())
+            .collect()
     };
     let protocols = list("edge/observe/src/metrics.rs", "pub enum Protocol {", '}');
     let formats = list("edge/http/src/lib.rs", "const FORMATS: &[Format] = &[", ']');
@@ -247,9 +310,16 @@ fn every_protocol_format_and_kind_of_job_is_an_outlet() {
     let ways = WAYS.iter().map(|way| format!("{way:?}"));
     let relays = RELAYS.iter().map(|source| format!("{source:?}"));
     let left_out = LEFT_OUT.iter().map(|(name, _)| (*name).to_owned());
-    let known: BTreeSet<_> = ways.chain(relays).chain(left_out).map(|name| name.to_lowercase()).collect();
+    let known: BTreeSet<_> = ways
+        .chain(relays)
+        .chain(left_out)
+        .map(|name| name.to_lowercase())
+        .collect();
     for rows in [protocols, formats, kinds] {
         let unknown: Vec<_> = rows.iter().filter(|row| !known.contains(*row)).collect();
-        assert!(!rows.is_empty() && unknown.is_empty(), "the model lacks {unknown:?}");
+        assert!(
+            !rows.is_empty() && unknown.is_empty(),
+            "the model lacks {unknown:?}"
+        );
     }
 }
