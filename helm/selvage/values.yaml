@@ -503,7 +503,7 @@ web:
 
 # Scheduled backups, and a restore into a new release. Nothing deletes old backups.
 backup:
-  # When a backup is made, as in a CronJob: "0 3 * * *". Default: never. A CronJob runs
+  # When a backup is made, as in a CronJob: "0 3 * * *". It needs admin.existingSecret. Default: never. A CronJob runs
   # `selvage backup` at the origins' admin port, which then listens on the pod network and requires the admin token.
   # Turning backups on replaces the origins once. `kubectl create job now --from=cronjob/media-selvage-backup` makes a
   # backup at once.

@@ -135,8 +135,8 @@ def test_the_admin_port_is_opened_to_other_pods_only_for_backups_and_named_sourc
         assert {pool for pool in pools if listens(rendered, pool) == "0.0.0.0:9352"} == is_open
         rules = {pool: rendered.one("NetworkPolicy", f"-{pool}")["spec"].get("ingress", []) for pool in pools}
         assert {pool for pool in pools if "'admin'" in str(rules[pool])} == is_open
-    for values in (office, {"backup": BACKUP["backup"]}):
-        assert "needs admin.enabled" in refusal(merged(values, {"admin": {"enabled": False}}))
+    assert "needs admin.enabled" in refusal(merged(office, {"admin": {"enabled": False}}))
+    assert "admin.existingSecret" in refusal({"backup": BACKUP["backup"]})
     assert "port-forward service/demo-selvage-admin 9352 and open" in render().notes
 
 

@@ -176,8 +176,9 @@ combination renders nothing.
 {{- fail "admin.service.from needs admin.enabled, and edges that are not on their node's network." -}}
 {{- end -}}
 {{- $backup := $v.backup -}}
-{{- if and $backup.schedule (not $v.admin.enabled) -}}
-{{- fail "backup.schedule needs admin.enabled." -}}
+{{- /* A token that only this Kubernetes cluster knows would be lost together with the data. */ -}}
+{{- if and $backup.schedule (not (and $v.admin.enabled $v.admin.existingSecret)) -}}
+{{- fail "backup.schedule needs admin.enabled and admin.existingSecret: a Secret with an admin token of which you keep a copy, because a restore needs it." -}}
 {{- end -}}
 {{- if and $backup.schedule (not (hasSuffix "/" ($backup.to | default ""))) -}}
 {{- fail "backup.schedule needs a folder in backup.to, with a slash at its end: s3://BUCKET/PREFIX/, or /backup/ with backup.existingClaim." -}}
