@@ -70,7 +70,7 @@ pub(crate) enum Command {
     },
     /// Go back to the version before the last deployment. A second rollback undoes the first.
     #[command(
-        after_help = "A rollback of the first version returns to the application in apps.folder, or to no script. Without a script, --reload ends the instances and disconnects their clients."
+        after_help = "A rollback of the first version returns to the application in apps.folder, or to no script. Without a script, the application refuses new clients, and --reload disconnects the others."
     )]
     Rollback {
         /// Application, such as chat.
@@ -78,6 +78,13 @@ pub(crate) enum Command {
         /// Start its instances again with that version. Clients stay connected.
         #[arg(long)]
         reload: bool,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// Let an application whose script is gone admit everybody whom the access rules allow.
+    Forget {
+        /// Application, such as chat.
+        app: String,
         #[command(flatten)]
         admin: Admin,
     },
@@ -160,6 +167,12 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let deployed = admin.ask_within(DEPLOY_PATIENCE, route).await?;
             finish(app, deployed, *reload, admin).await
         }
+        Command::Forget { app, admin } => {
+            let (name, body) = (app.clone(), NoFields {});
+            let answer = admin.ask(routes::ForgetScript { name, body }).await?;
+            let said = format!("{app} admits clients without a script\n");
+            admin.print(&answer.json, &said)
+        }
         Command::Log { app, follow, admin } => log(app.as_deref(), *follow, admin).await,
     }
 }
@@ -214,7 +227,7 @@ async fn finish(
     let deployed = Some(&answer.version).filter(|it| !it.is_empty());
     if deployed.is_none() {
         warn(&format!(
-            "{app} has no deployed version now, and so no script unless apps.folder has one. Another rollback undoes this"
+            "{app} has no deployed version now, and so refuses clients unless apps.folder has its script. Another rollback undoes this"
         ));
     }
     let (origins, without) = (answer.origins.join(", "), answer.without.join(", "));

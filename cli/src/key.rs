@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use api::input::{NewKey, Number, OwnSecret, Rotation, Text, Verbs};
-use api::response::Key;
-use api::routes::{IssueKey, ListKeys, RevokeKey, RotateKey};
+use api::input::{NewKey, Number, OwnSecret, PathQuery, Rotation, Text, Verbs};
+use api::response::{ClosedPath, Key, SrtKey};
+use api::routes::{IssueKey, ListKeys, OpenPath, RevokeKey, RotateKey};
 use serde_json::json;
 
 use crate::columns::{optional, text};
@@ -18,6 +18,8 @@ use cli_exit::{self as exit, Failure};
 #[derive(Clone, Debug, clap::Subcommand)]
 pub(crate) enum Command {
     /// Issue a key, and print it. The cluster keeps only its hash.
+    ///
+    /// A key for play, read or peer closes what it covers to clients without a key, unless an access rule lists that action.
     #[command(after_help = EXAMPLES)]
     New {
         /// Name of the key, to revoke it later.
@@ -44,7 +46,14 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// List the keys.
+    /// Let clients without a key use a path that keys have closed. Revoking the keys does not open the path.
+    Open {
+        /// The path as `selvage key list` shows it [default: that of the keys that cover everything].
+        path: Option<String>,
+        #[command(flatten)]
+        admin: Admin,
+    },
+    /// List the keys, and the paths that they have closed.
     List {
         #[command(flatten)]
         admin: Admin,
@@ -73,7 +82,7 @@ Examples:
   selvage key new studio                  publishes any stream, with ?key=KEY after its name
   selvage key new amy --as live/amy       a stream key for one channel
   selvage key new club --may play --on live/club --for 30d
-  selvage key new zoe --may play --at-once 2     two viewers at a time";
+  selvage key new zoe --may play --on live/club --at-once 2     two viewers at a time";
 
 /// Bytes of a file with a key.
 const KEY_FILE_MAX: u64 = 4096;
@@ -111,6 +120,10 @@ async fn run(command: &Command) -> Result<(), Failure> {
             if !admin.json {
                 let is_publisher = may.to_ascii_lowercase().contains("publish");
                 let site = Site::of(admin).await;
+                let srt = (site.srt.as_ref().filter(|_| is_publisher)).zip(SrtKey::of(key));
+                let srt = srt.map(|(server, srt)| {
+                    srt.url(server, &before_key(on.as_deref(), public.as_deref()))
+                });
                 let site = Some(&site).filter(|it| is_publisher && it.is_configured);
                 let server = site.map_or("rtmp://HOST", |it| &it.rtmp);
                 say(&hint(
@@ -120,7 +133,14 @@ async fn run(command: &Command) -> Result<(), Failure> {
                     public.as_deref(),
                     is_publisher,
                 ));
+                if let Some(url) = srt {
+                    say(&format!("SRT     {url}"));
+                }
                 site.and_then(Site::encoders_note).into_iter().for_each(say);
+                closing(may, on.as_deref())
+                    .as_deref()
+                    .into_iter()
+                    .for_each(say);
             }
             Ok(())
         }
@@ -131,7 +151,25 @@ async fn run(command: &Command) -> Result<(), Failure> {
             };
             let name = name.clone();
             let issued = admin.ask(RotateKey { name, body }).await?;
-            admin.print(&issued.json, &format!("{}\n", issued.key))
+            admin.print(&issued.json, &format!("{}\n", issued.key))?;
+            if let Some(SrtKey { key, passphrase }) =
+                SrtKey::of(&issued.key).filter(|_| !admin.json)
+            {
+                say(&format!(
+                    "An SRT encoder uses {key} in place of the key, with the passphrase {passphrase}"
+                ));
+            }
+            Ok(())
+        }
+        Command::Open { path, admin } => {
+            let on = Text::given(path.as_deref());
+            let answer = admin
+                .ask(OpenPath {
+                    query: PathQuery { on },
+                })
+                .await?;
+            let path = path.as_deref().unwrap_or("everything");
+            admin.print(&answer.json, &format!("opened {path}\n"))
         }
         Command::Revoke { name, admin } => {
             let answer = admin.ask(RevokeKey { name: name.clone() }).await?;
@@ -139,8 +177,9 @@ async fn run(command: &Command) -> Result<(), Failure> {
         }
         Command::List { admin } => {
             let answer = admin.ask(ListKeys {}).await?;
+            let closed = String::from_iter(answer.closed.iter().map(show_closed));
             let keys = answer.into_list("keys", |it| Listed::whole(it.keys)).items;
-            admin.print(&json!(keys), &table(&keys))
+            admin.print(&json!(keys), &(table(&keys) + &closed))
         }
     }
 }
@@ -188,17 +227,46 @@ fn hint(
              It is not shown again. Viewers play {public}."
         );
     }
-    let stream = match on {
-        Some(on) if on.contains('/') && !on.contains('*') => on.trim_matches('/').to_owned(),
-        Some(on) => format!("{}/NAME", on.split('/').next().unwrap_or_default()),
-        None => "live/NAME".to_owned(),
-    };
+    let stream = example_stream(on);
     let (app, name) = stream.split_once('/').unwrap_or(("live", "NAME"));
     let obs = match is_publisher {
         true => format!("OBS     server  {server}/{app}    stream key  {name}?key={key}\n"),
         false => String::new(),
     };
     format!("{obs}Others  {server}/{stream}?key={key}\nIt is not shown again.")
+}
+
+/// A stream that a key covers.
+fn example_stream(on: Option<&str>) -> String {
+    match on {
+        Some(on) if on.contains('/') && !on.contains('*') => on.trim_matches('/').to_owned(),
+        Some(on) => format!("{}/NAME", on.split('/').next().unwrap_or_default()),
+        None => "live/NAME".to_owned(),
+    }
+}
+
+/// The path and query that an encoder writes before its key.
+fn before_key(on: Option<&str>, public: Option<&str>) -> String {
+    match public.and_then(|public| public.trim_matches('/').split('/').next()) {
+        Some(app) => format!("{app}/"),
+        None => format!("{}?key=", example_stream(on)),
+    }
+}
+
+/// What a new key closes to other clients.
+fn closing(may: &str, on: Option<&str>) -> Option<String> {
+    let may = may.to_ascii_lowercase();
+    let open_by_default = ["play", "read", "peer"].into_iter();
+    let closed = Vec::from_iter(open_by_default.filter(|verb| may.contains(verb)));
+    let (verbs, path) = (closed.join(" and "), on.unwrap_or("all paths"));
+    (!closed.is_empty()).then(|| {
+        format!("Clients now need a key to {verbs} at {path}, unless an access rule admits them.")
+    })
+}
+
+fn show_closed(ClosedPath { on, may }: &ClosedPath) -> String {
+    let path = text(on.as_deref().unwrap_or("all paths"));
+    format!("Closed to {} without a key: {path}\n", text(&may.join(",")))
 }
 
 /// The keys, in columns.

@@ -6,7 +6,10 @@ mod import;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use api::input::{BroadcastId, LossesQuery, NoFields, PageQuery, RecordSwitch, RecordingsQuery};
+use api::input::{
+    BroadcastId, LossesQuery, NoFields, Number, PageQuery, RecordSwitch, RecordingsQuery,
+    TicketQuery,
+};
 use api::response::{RecordingState, RecordingSummary};
 use api::routes::{DeleteRecording, ForgetLosses, IssueTicket, ListRecordings, Record};
 use recording::sessions::Clip;
@@ -44,13 +47,19 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Print a path at which every edge plays a recording for 6 hours, even if it is protected or hidden.
+    /// Print a path at which every edge serves a recording for a short time, even if it is protected or hidden.
     ///
-    /// Anybody who has the path can use it, until the admin token is replaced.
+    /// Anybody who has the path can use it in that time. A download that has begun continues, but a player stops.
     Ticket {
         /// Channel, such as main, or stream, such as live/a.
         #[arg(value_parser = stream_path)]
         stream: String,
+        /// Only the broadcast with this ID [default: all broadcasts].
+        #[arg(long, value_name = "ID")]
+        broadcast: Option<u64>,
+        /// How long the path works, up to 6h [default: 5m].
+        #[arg(long = "for", value_name = "TIME", value_parser = crate::operate::time)]
+        time: Option<std::time::Duration>,
         #[command(flatten)]
         admin: Admin,
     },
@@ -142,8 +151,17 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let answer = order(stream, false, admin).await?;
             admin.print(&answer.json, &format!("{stream} is recorded no longer\n"))
         }
-        Command::Ticket { stream, admin } => {
-            let (query, body) = (stream.as_str().into(), NoFields {});
+        Command::Ticket {
+            stream,
+            broadcast,
+            time,
+            admin,
+        } => {
+            let terms = TicketQuery {
+                broadcast: broadcast.map(Number),
+                seconds: time.map(|time| Number(time.as_secs())),
+            };
+            let (query, body) = ((stream.as_str().into(), terms), NoFields {});
             let answer = admin.ask(IssueTicket { query, body }).await?;
             admin.print(&answer.json, &format!("{}\n", answer.page))
         }

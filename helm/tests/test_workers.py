@@ -143,6 +143,6 @@ def test_secrets_and_jobs_that_cannot_run_are_refused(values: Object, said: str)
 
 
 def test_urls_without_secrets_are_accepted() -> None:
-    pull = job("pull", url="srt://0.0.0.0:9000?mode=listener&latency=200000", fallback=["rtmp://example.com/live/a"])
+    pull = job("pull", url="srt://camera.example.com:9000?latency=200000", fallback=["rtmp://example.com/live/a"])
     jobs = pull | job("push", url="rtmp://example.com/live/{stream}")
     assert jobs.items() <= config(render(workers(**jobs)), "worker").items()

@@ -10,6 +10,12 @@ export const login = { role: "", node: "", view: /** @type {string | null} */ (n
 /** @type {Map<string, Json>} Answers that pages keep until the login ends. Some are secret. */
 export const remembered = new Map();
 
+/** @type {Set<string>} The tickets and previews that this page has obtained. */
+const temporary = new Set();
+
+/** The secrets in one revocation, whose body has at most 16 KiB. */
+const REVOKED_AT_ONCE = 200;
+
 export class ApiError extends Error {
   /**
    * @param {number} status 0 if the server does not answer.
@@ -63,6 +69,34 @@ async function request(target, options) {
  */
 export async function call(method, target, body) {
   return (await request(target, { method, body: body instanceof Blob ? body : body && JSON.stringify(body) })).json();
+}
+
+/**
+ * Obtains a ticket or a preview that ends with the login.
+ * @param {string} target
+ * @returns {Promise<Json | null>} `null` for readers, and while the cluster has no majority.
+ */
+export async function issueTemporary(target) {
+  const token = sessionStorage.getItem(STORED);
+  const answer = login.role === "admin" ? await call("POST", target, {}).catch(() => null) : null;
+  // After a logout, the secret is dropped unused.
+  if (!answer || token !== sessionStorage.getItem(STORED)) {
+    return null;
+  }
+  temporary.add(answer.ticket ?? answer.key);
+  return answer;
+}
+
+/** Revokes all tickets and previews of this page. The requests outlive the page. A failed revocation is repeated by the next call. */
+export async function revokeTemporary() {
+  remembered.clear();
+  const all = [...temporary];
+  const batches = Array.from({ length: Math.ceil(all.length / REVOKED_AT_ONCE) }, () => all.splice(0, REVOKED_AT_ONCE));
+  const revoke = async (/** @type {string[]} */ secrets) => {
+    await request("/revocations", { method: "POST", body: JSON.stringify({ secrets }), keepalive: true });
+    secrets.forEach((secret) => temporary.delete(secret));
+  };
+  await Promise.all(batches.map(revoke));
 }
 
 /** @param {string} target */

@@ -7,7 +7,7 @@ import { NEW_KEY, titleOf } from "./channels.js";
 import { chatSettings } from "./chat.js";
 import { field, following, form, select } from "./forms.js";
 import { stopping } from "./recordings.js";
-import { addressHint } from "./site.js";
+import { addressHint, srtUrl } from "./site.js";
 import { action, card, columns, copyable, facts, h, notify, row, show, span } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -24,17 +24,17 @@ const KEEP_CHOICES = [DAY, 7 * DAY, 30 * DAY, 90 * DAY, 365 * DAY];
  */
 function encoder(name, urls) {
   const content = h("div", { class: "stack" });
-  /** @type {string | undefined} The server returns a key only once, so it is known only until the operator leaves the channel. */
-  let key = remembered.get(NEW_KEY)?.channel === name ? remembered.get(NEW_KEY)?.key : undefined;
+  /** The server returns a key only once, so it is known only until the operator leaves the channel. */
+  let issued = remembered.get(NEW_KEY)?.channel === name ? remembered.get(NEW_KEY) : undefined;
   const replace = async () => {
-    key = (await call("POST", `/channels/${name}/key`, {})).key;
-    remembered.set(NEW_KEY, { channel: name, key });
+    issued = await call("POST", `/channels/${name}/key`, {});
+    remembered.set(NEW_KEY, { ...issued, channel: name });
   };
   const update = (/** @type {Json} */ channel) => {
     const hasKey = channel.key_name !== null;
-    const known = hasKey && key;
+    const known = hasKey && issued?.key;
     const unknown = hasKey ? "It was shown once, when it was made. If you no longer have it, make a new one." : "There is none. Make a new one.";
-    const srt = `${urls.encoders.srt}?streamid=publish:live/${known || "STREAM_KEY"}`;
+    const srt = srtUrl(urls.encoders.srt ?? "", "live/", known ? issued?.srt : undefined);
     const question = `Make a new stream key? The old one stops working${channel.live ? ", and an encoder that uses it is disconnected" : ""}.`;
     show(
       content,

@@ -50,7 +50,7 @@ function newChannel() {
   };
   const create = async () => {
     const made = await call("POST", "/channels", { name: name.value, title: title.value.trim(), private: who.value !== "" });
-    remembered.set(NEW_KEY, { channel: made.name, key: made.key ?? undefined });
+    remembered.set(NEW_KEY, { channel: made.name, key: made.key ?? undefined, srt: made.srt });
     location.hash = `#/channels/${made.name}/settings`;
   };
   const fields = [field("Title", title, "Viewers see it."), field("Short name", name, "It becomes part of the viewers' URL."), field("Who can watch", who)];

@@ -1,7 +1,7 @@
 // The page of issued keys.
 
 import { call, get, login, pathOf } from "./api.js";
-import { addressHint, site } from "./site.js";
+import { addressHint, site, srtUrl } from "./site.js";
 import { action, attempt, card, copyable, date, facts, h, link, row, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -9,9 +9,9 @@ import { action, attempt, card, copyable, date, facts, h, link, row, show, table
 /**
  * The secret of a key, and how it is used.
  * @param {Json} key
- * @param {string} secret
+ * @param {Json} issued
  */
-async function welcome(key, secret) {
+async function welcome(key, { key: secret, srt }) {
   const urls = await site();
   const stream = key.as ?? (key.on?.includes("/") && !key.on.includes("*") ? key.on : `${key.on?.split("/")[0] ?? "live"}/NAME`);
   const [app, ...rest] = stream.split("/");
@@ -19,6 +19,7 @@ async function welcome(key, secret) {
   const uses = facts([
     ["OBS server", mayPublish && copyable(`${urls.encoders.rtmp}/${encodeURIComponent(app)}`)],
     ["Stream key", mayPublish && copyable(key.as ? secret : `${rest.join("/")}?key=${secret}`)],
+    ["Or by SRT", mayPublish && srt && urls.encoders.srt && copyable(srtUrl(urls.encoders.srt, key.as ? `${app}/` : `${stream}?key=`, srt))],
     ["Key", !mayPublish && copyable(secret)],
     ["Watch", copyable(`${urls.web}/${pathOf(stream)}${mayPublish ? "" : `?key=${secret}`}`)],
   ]);
@@ -29,7 +30,7 @@ async function welcome(key, secret) {
 function form(issue) {
   const name = h("input", { name: "name", required: "", placeholder: "amy", autocomplete: "off" });
   const stream = h("input", { name: "stream", placeholder: "live/amy", autocomplete: "off" });
-  const uses = [["publish", "publish"], ["play", "watch (where an access rule keeps others out)"], ["read,write", "use shared objects"]];
+  const uses = [["publish", "publish"], ["play", "watch (keeps others out)"], ["read,write", "use shared objects (keeps others out)"]];
   const may = h("select", { name: "may" }, ...uses.map(([value, text]) => h("option", { value }, text)));
   const labels = [h("label", {}, "Name", name), h("label", {}, "Allows to", may), h("label", {}, "Stream or object (empty: all)", stream)];
   const element = h("form", { class: "row" }, ...labels, h("button", { class: "primary" }, "Create key"));
@@ -50,7 +51,7 @@ export function keys() {
   const reveal = async (key, target, body) => {
     const answer = await call("POST", target, body);
     // The secret must appear even if the addresses cannot be found.
-    secret.replaceChildren(await welcome(key, answer.key).catch(() => card(`Key ${key.name}`, copyable(answer.key))));
+    secret.replaceChildren(await welcome(key, answer).catch(() => card(`Key ${key.name}`, copyable(answer.key))));
     secret.scrollIntoView({ block: "nearest" });
   };
   const cells = (/** @type {Json} */ key) => {
@@ -66,9 +67,16 @@ export function keys() {
       ),
     ];
   };
+  const closedCells = (/** @type {Json} */ path) => {
+    const target = `/closed-paths${path.on ? `?on=${encodeURIComponent(path.on)}` : ""}`;
+    const question = `Let clients without a key ${path.may.join(" and ")} at ${path.on ?? "all paths"}?`;
+    return [path.on ?? "all", path.may.join(", "), action("Open", () => call("DELETE", target), question)];
+  };
   const refresh = async () => {
-    const rows = (await get("/keys")).keys.map(cells);
-    show(list, table(["Name", "Allows", "Streams", "Expires", ""], rows, "There are no keys. An encoder needs one to publish: create it above."));
+    const { keys: all, closed = [] } = await get("/keys");
+    const empty = "There are no keys. An encoder needs one to publish: create it above.";
+    const paths = closed.length > 0 && table(["Closed by keys", "Needs a key to", ""], closed.map(closedCells));
+    show(list, table(["Name", "Allows", "Streams", "Expires", ""], all.map(cells), empty), paths);
   };
   const creating = login.role === "admin" && card("New key", form((key) => reveal(key, "/keys", key)));
   return { nodes: [h("h1", {}, "Keys"), creating, secret, card("", list)], refresh };

@@ -1,6 +1,6 @@
 // Logs in, shows the page that the address names, and keeps it up to date.
 
-import { ApiError, follow, get, hasToken, login, setToken } from "./api.js";
+import { ApiError, follow, get, hasToken, login, revokeTemporary, setToken } from "./api.js";
 import { apps, object, objects } from "./apps.js";
 import { channel } from "./channel.js";
 import { channels } from "./channels.js";
@@ -183,6 +183,13 @@ async function enter() {
   navigate();
 }
 
-leave.onclick = () => askForToken();
+leave.onclick = () => {
+  // The revocation reads the admin token before the form removes it.
+  const revoked = revokeTemporary();
+  askForToken();
+  revoked.catch(() => complain("The server has not confirmed the end of this login's previews and players. Log in and out again."));
+};
+// A page that is closed or reloaded forgets its secrets, and could not revoke them later.
+addEventListener("pagehide", () => revokeTemporary().catch(() => {}));
 addEventListener("hashchange", () => login.role && navigate());
 enter();

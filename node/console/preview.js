@@ -1,6 +1,6 @@
 // The console's player: the viewers' page in a frame.
 
-import { call, login, pathOf, remembered } from "./api.js";
+import { issueTemporary, login, pathOf, remembered } from "./api.js";
 import { playerRoot } from "./site.js";
 import { h } from "./view.js";
 
@@ -16,7 +16,7 @@ const MARGIN_SECONDS = 600;
 export async function previewQuery(channel) {
   const id = `preview ${channel.name} ${channel.created}`;
   if (login.role === "admin" && (remembered.get(id)?.renewal ?? 0) < Date.now()) {
-    const answer = await call("POST", `/channels/${channel.name}/preview`, {}).catch(() => null);
+    const answer = await issueTemporary(`/channels/${channel.name}/preview`);
     if (answer) {
       // At least a minute, whatever this computer's clock says.
       remembered.set(id, { key: answer.key, renewal: Math.max(1000 * (answer.until - MARGIN_SECONDS), Date.now() + 60_000) });

@@ -1,6 +1,6 @@
 // The pages of recordings.
 
-import { call, find, get, login, pathOf, remembered } from "./api.js";
+import { call, find, get, issueTemporary, login, pathOf } from "./api.js";
 import { playerRoot, site } from "./site.js";
 import { trimmer } from "./trim.js";
 import { action, badge, button, card, date, duration, h, link, paged, row, scaled, show, table } from "./view.js";
@@ -11,26 +11,31 @@ import { action, badge, button, card, date, duration, h, link, paged, row, scale
 /** Broadcasts that are shown at first, and added by each press of "Show older". */
 const SESSIONS_SHOWN = 100;
 
-/** A ticket lasts six hours. It is replaced early, so that a player that starts has time to finish. */
-const TICKET_USED_MS = 3600_000;
+/** The time in which a download may begin. Its URL stays in the browser's list of downloads. */
+const DOWNLOAD_SECONDS = 60;
+
+/** A player requests segments for as long as it plays. */
+const PLAYER_SECONDS = 6 * 3600;
 
 /**
- * The query parameter with which an edge plays a stream's protected and hidden broadcasts. Readers get none.
+ * The query parameter with which an edge serves one broadcast, even a protected or hidden one. Public broadcasts also play without it.
  * @param {string} name
+ * @param {Json} broadcast
+ * @param {number} seconds
  */
-async function ticketFor(name) {
-  if (login.role !== "admin") {
-    return "";
-  }
-  if (Date.now() - (remembered.get(`ticket ${name}`)?.at ?? 0) > TICKET_USED_MS) {
-    // Without a majority there is no new ticket, but public recordings still play.
-    const answer = await call("POST", `/tickets?stream=${encodeURIComponent(name)}`).catch(() => null);
-    if (answer) {
-      remembered.set(`ticket ${name}`, { ticket: answer.ticket, at: Date.now() });
-    }
-  }
-  const known = remembered.get(`ticket ${name}`);
-  return known ? `&admin_ticket=${known.ticket}` : "";
+async function ticketFor(name, broadcast, seconds) {
+  const answer = await issueTemporary(`/tickets?stream=${encodeURIComponent(name)}&broadcast=${broadcast.id}&seconds=${seconds}`);
+  return answer ? `&admin_ticket=${answer.ticket}` : "";
+}
+
+/**
+ * Begins a download. The ticket is issued only now, so that no link on the page contains one.
+ * @param {string} name
+ * @param {Json} broadcast
+ * @param {string} url
+ */
+async function save(name, broadcast, url) {
+  h("a", { href: url + (await ticketFor(name, broadcast, DOWNLOAD_SECONDS)), target: "_blank" }).click();
 }
 
 /**
@@ -80,10 +85,11 @@ async function recorded(name, count) {
 
 /**
  * A form that downloads a broadcast from one time to another.
+ * @param {string} name
  * @param {Json} broadcast
  * @param {(format: string) => string} url The URL of the whole broadcast's file.
  */
-function partForm(broadcast, url) {
+function partForm(name, broadcast, url) {
   const time = (/** @type {string} */ value) =>
     h("input", { value, required: "", pattern: "\\d+(:[0-5]?\\d){0,2}(\\.\\d+)?", title: "A time such as 90, 1:30 or 1:01:30.5" });
   const [from, to] = [time("0:00:00"), time(duration(broadcast.recording.seconds + 1) ?? "")];
@@ -91,7 +97,7 @@ function partForm(broadcast, url) {
   const form = h("form", { class: "row" }, h("label", {}, "From", from), h("label", {}, "To", to), h("label", {}, "Format", format), h("button", {}, "Download part"));
   form.onsubmit = (event) => {
     event.preventDefault();
-    h("a", { href: `${url(format.value)}&from=${from.value}&to=${to.value}`, target: "_blank" }).click();
+    save(name, broadcast, `${url(format.value)}&from=${from.value}&to=${to.value}`);
   };
   return form;
 }
@@ -125,13 +131,14 @@ export function recordings() {
 export function sessions(name, urls, ...empty) {
   const path = `/recordings/${pathOf(name)}`;
   const [player, list] = [h("div", { class: "stack player" }), h("div")];
-  let [ticket, most] = ["", SESSIONS_SHOWN];
+  let most = SESSIONS_SHOWN;
   /** @type {number | null} */
   let playing = null;
-  const file = (/** @type {Json} */ it, /** @type {string} */ format) => `${playerRoot(urls)}${path}.${format.toLowerCase()}?publish=${it.id}${ticket}&download`;
+  const file = (/** @type {Json} */ it, /** @type {string} */ format) => `${playerRoot(urls)}${path}.${format.toLowerCase()}?publish=${it.id}&download`;
   const play = async (/** @type {Json} */ it) => {
+    const ticket = await ticketFor(name, it, PLAYER_SECONDS);
     const frame = h("iframe", { src: `${playerRoot(urls)}${path}?publish=${it.id}${ticket}`, title: "Player", allow: "autoplay; fullscreen" });
-    player.replaceChildren(frame, partForm(it, (format) => file(it, format)));
+    player.replaceChildren(frame, partForm(name, it, (format) => file(it, format)));
     frame.scrollIntoView({ block: "nearest" });
     playing = it.id;
     if (login.role === "admin") {
@@ -139,9 +146,15 @@ export function sessions(name, urls, ...empty) {
     }
   };
   const cells = (/** @type {Json} */ it, /** @type {boolean} */ isPrivate) => {
-    const download = (/** @type {string} */ format) => h("a", { href: file(it, format), target: "_blank" }, format);
+    const download = (/** @type {string} */ format) => {
+      const element = h("a", { href: file(it, format), target: "_blank" }, format);
+      element.onclick = (event) => {
+        event.preventDefault();
+        save(name, it, file(it, format));
+      };
+      return element;
+    };
     const closed = it.visibility === "hidden" ? "Hidden" : it.visibility === "private" && "Private";
-    // This link is meant to be passed on, so it has no ticket.
     const page = !closed && !isPrivate && h("a", { href: `${urls.web}/${pathOf(name)}#broadcast=${it.id}`, target: "_blank" }, "Page");
     return [
       h("span", {}, date(it.began), closed && " ", closed && badge("warn", closed), it.title && h("bdi", { class: "wrapped" }, it.title)),
@@ -154,7 +167,6 @@ export function sessions(name, urls, ...empty) {
   /** Returns the recording, if there is one. */
   const refresh = async (isPrivate = false) => {
     const found = await find(`/recordings/${encodeURIComponent(name)}`);
-    ticket = found ? await ticketFor(name) : "";
     const all = found ? await recorded(name, most) : [];
     const rows = all.slice(0, most).map((it) => cells(it, isPrivate));
     const older = all.length > most && row(button("Show older", () => (most += SESSIONS_SHOWN)));

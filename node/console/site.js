@@ -102,3 +102,13 @@ export function embedCode(url) {
   element.classList.add("clipped");
   return element;
 }
+
+/**
+ * The URL with which an SRT encoder publishes without sending its key in clear.
+ * @param {string} server
+ * @param {string} beforeKey The stream ID up to the key, such as `live/`.
+ * @param {Json} [srt] From the answer that has issued the key. Without it, the URL has placeholders.
+ */
+export function srtUrl(server, beforeKey, srt) {
+  return `${server}?streamid=publish:${beforeKey}${srt?.key ?? "SRT_KEY"}&passphrase=${srt?.passphrase ?? "PASSPHRASE"}`;
+}

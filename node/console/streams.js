@@ -7,7 +7,7 @@ import { map } from "./map.js";
 import { preview } from "./preview.js";
 import { health, problemList } from "./problems.js";
 import { stopping } from "./recordings.js";
-import { addressHint, embedCode, site } from "./site.js";
+import { addressHint, embedCode, site, srtUrl } from "./site.js";
 import { action, badge, card, columns, copyable, date, duration, facts, h, link, paged, row, scaled, show, table } from "./view.js";
 
 /** @typedef {import("./api.js").Json} Json */
@@ -125,7 +125,7 @@ export async function stream(name) {
     ["Server", copyable(`${encoders.rtmp}/${encodeURIComponent(app)}`)],
     ["Stream key", own ? h("span", {}, "the secret of the ", h("a", { href: "#/keys" }, `key ${own.name}`)) : h("code", {}, `${rest.join("/")}?key=KEY`)],
     ["Keyframe interval", "2 s"],
-    ["Or by SRT", encoders.srt && h("code", {}, `${encoders.srt}?streamid=${own ? `${app}/KEY` : `${name}?key=KEY`}`)],
+    ["Or by SRT", encoders.srt && h("code", {}, srtUrl(encoders.srt, own ? `${app}/` : `${name}?key=`))],
   ]);
   const addresses = facts([
     ["Web page", copyable(`${web}/${path}`)],

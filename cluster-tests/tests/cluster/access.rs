@@ -2,6 +2,7 @@
 
 mod bans;
 mod budget;
+mod closed;
 mod exhaustion;
 mod floods;
 mod keys;

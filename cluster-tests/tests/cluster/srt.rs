@@ -2,6 +2,7 @@
 
 mod browsers;
 pub(crate) mod caller;
+mod keys;
 mod playing;
 mod publishing;
 mod refusals;

@@ -11,7 +11,7 @@ use api::live::{FALLBACK, PULL};
 use futures_util::StreamExt as _;
 use futures_util::future::OptionFuture;
 use futures_util::stream::FuturesUnordered;
-use model::StreamKey;
+use model::{Epoch, StreamKey};
 use node::budget::{Account, Budget, Need, Payer, Permit, Short};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
@@ -58,6 +58,8 @@ pub(super) struct Held {
     task: Option<AbortOnDrop>,
     http_client: Option<HttpClient>,
     is_operator: bool,
+    /// The only broadcast that an operator's ticket opens.
+    broadcast: Option<Epoch>,
     /// The memory of a play.
     pub(super) permit: Option<Permit>,
 }
@@ -372,10 +374,11 @@ impl Grant<Play> {
         Self::plain(gate.machine().play_as_fallback(recording, shown_on))
     }
 
-    /// The grant of an operator whose ticket for the stream's recording is valid.
-    pub fn play_as_operator(stream: StreamKey) -> Self {
+    /// The grant of an operator whose ticket is valid for one broadcast, or for the stream's whole recording.
+    pub fn play_as_operator(stream: StreamKey, broadcast: Option<Epoch>) -> Self {
         let held = Held {
             is_operator: true,
+            broadcast,
             ..Held::default()
         };
         let granted = gate::Grant::play_as_server(stream);
@@ -400,6 +403,11 @@ impl Grant<Play> {
     /// Whether it opens hidden sessions, too.
     pub fn is_operator(&self) -> bool {
         self.0.held.lock().is_operator
+    }
+
+    /// The only broadcast that the grant opens; `None` unless it is limited to one.
+    pub fn only_broadcast(&self) -> Option<Epoch> {
+        self.0.held.lock().broadcast
     }
 
     /// Which broadcasts of the recording it opens.

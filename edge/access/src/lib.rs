@@ -204,6 +204,16 @@ impl Gate {
         self.0.in_force.borrow().policy.clone()
     }
 
+    /// See [`gate::Gate::restricts_peers`].
+    pub fn restricts_peers(&self) -> bool {
+        self.machine().restricts_peers()
+    }
+
+    /// See [`gate::Gate::decrypt_srt`].
+    pub fn decrypt_srt(&self, stream_id: &str) -> Option<access::srt::Decrypted> {
+        self.machine().decrypt_srt(stream_id)
+    }
+
     /// What an operator can do about a refusal that is due to the defaults.
     pub fn hint(&self, verb: Verb) -> Option<&'static str> {
         let policy = self.policy();

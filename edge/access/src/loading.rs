@@ -15,7 +15,7 @@ use super::InForce;
 use super::address::Address;
 use super::back_end::BackEnd;
 use super::key_set::KeySet;
-use super::tokens::Tokens;
+use super::tokens::{Expected, Tokens};
 use edge_config::{Access, KeyFileError, read_file};
 
 /// Why the rules cannot be used.
@@ -136,14 +136,18 @@ fn in_force(config: &Access, files: &Files, servers: &Servers) -> Result<InForce
     let text_of = |path: &Path| files.get(path).map_or("", String::as_str);
     let policy = config.policy(|path| keys_in(text_of(path)));
     let policy = policy.map_err(AccessError::Invalid)?;
-    let (audience, about) = (config.tokens.audience.clone(), policy.tokens.clone());
+    let claims = Expected {
+        audience: config.tokens.audience.clone(),
+        issuer: config.tokens.issuer.clone(),
+        about: policy.tokens.clone(),
+    };
     let tokens = match (&config.tokens.key_file, &servers.keys) {
         (Some(path), _) => {
             let invalid = |expected| Invalid::new("tokens.key_file", path.display(), expected);
-            let tokens = Tokens::new(text_of(path), audience, about);
+            let tokens = Tokens::new(text_of(path), claims);
             Some(tokens.map_err(|expected| AccessError::Invalid(invalid(expected)))?)
         }
-        (None, Some(keys)) => Some(Tokens::published(keys.clone(), audience, about)),
+        (None, Some(keys)) => Some(Tokens::published(keys.clone(), claims)),
         (None, None) => None,
     };
     Ok(InForce {

@@ -29,7 +29,9 @@ impl Gate {
         }
         let missing = self.machine().missing_scripts();
         for app in missing {
-            let cause = format!("The application {app} has no script, so its clients are refused.");
+            let cause = format!(
+                "The script of the application {app} is missing, so its clients are refused."
+            );
             inspection.find_here(Code::ScriptMissing, &app, &cause);
         }
         let closed = self.machine().closed_channels(CLOSED_SHOWN);

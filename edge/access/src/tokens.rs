@@ -18,9 +18,18 @@ use edge_config::May;
 #[debug("Tokens")]
 pub(crate) struct Tokens {
     keys: Keys,
-    audience: Option<String>,
-    /// What a token allows that does not say it.
-    about: Vec<Verb>,
+    expected: Expected,
+}
+
+/// What the configuration says about the claims of tokens.
+#[derive(Clone, Default)]
+pub(crate) struct Expected {
+    /// A token's `aud` must include this value. Without a value, a token must have no `aud` (RFC 7519, 4.1.3).
+    pub(crate) audience: Option<String>,
+    /// A token's `iss` must be this value.
+    pub(crate) issuer: Option<String>,
+    /// The actions of a token without the claim `may`.
+    pub(crate) about: Vec<Verb>,
 }
 
 #[derive(Clone)]
@@ -38,6 +47,7 @@ struct Claims {
     exp: Option<f64>,
     nbf: Option<f64>,
     aud: Option<Texts>,
+    iss: Option<Value>,
     may: Option<Verbs>,
     on: Option<Texts>,
     /// Networks of the client.
@@ -81,24 +91,18 @@ impl Tokens {
     ///
     /// # Errors
     /// What is expected instead.
-    pub(crate) fn new(
-        text: &str,
-        audience: Option<String>,
-        about: Vec<Verb>,
-    ) -> Result<Self, &'static str> {
+    pub(crate) fn new(text: &str, expected: Expected) -> Result<Self, &'static str> {
         Ok(Self {
             keys: Keys::File(token_keys::from_file(text)?.into()),
-            audience,
-            about,
+            expected,
         })
     }
 
     /// Verifies with the keys that a set has at the time of each call.
-    pub(super) const fn published(set: KeySet, audience: Option<String>, about: Vec<Verb>) -> Self {
+    pub(super) const fn published(set: KeySet, expected: Expected) -> Self {
         Self {
             keys: Keys::Published(set),
-            audience,
-            about,
+            expected,
         }
     }
 
@@ -159,13 +163,18 @@ impl Tokens {
     fn grant(&self, claims: &Claims, address: IpAddr, now: Duration) -> Result<Token, TokenFault> {
         let time =
             |seconds: f64| Duration::try_from_secs_f64(seconds).map_err(|_| TokenFault::Claims);
-        if let Some(wanted) = &self.audience
-            && !claims
-                .aud
-                .as_ref()
-                .is_some_and(|it| it.all().contains(wanted))
-        {
+        let is_for_us = match (&self.expected.audience, &claims.aud) {
+            (Some(own), Some(named)) => named.all().contains(own),
+            (None, None) => true,
+            (Some(_), None) | (None, Some(_)) => false,
+        };
+        if !is_for_us {
             return Err(TokenFault::Audience);
+        }
+        if let Some(issuer) = &self.expected.issuer
+            && claims.iss.as_ref().and_then(Value::as_str) != Some(issuer)
+        {
+            return Err(TokenFault::Issuer);
         }
         // Clocks differ.
         if let Some(begin) = claims.nbf
@@ -199,7 +208,7 @@ impl Tokens {
         let name = claims.name.as_ref().and_then(Value::as_str);
         Ok(Token {
             name: name.map(|it| it.chars().take(SUBJECT_MAX).collect()),
-            may: named.map_or_else(|| self.about.clone(), May::verbs),
+            may: named.map_or_else(|| self.expected.about.clone(), May::verbs),
             is_general: named.is_none(),
             // Links to play, which do not say what they allow, must not allow this.
             deletes: named.is_some_and(|may| may.contains(&May::Delete)),
@@ -245,8 +254,16 @@ mod tests {
     const AT: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(192, 0, 2, 7));
     const SECRET: &str = "a-shared-secret";
 
+    fn expected(audience: Option<&str>, issuer: Option<&str>) -> Expected {
+        Expected {
+            audience: audience.map(str::to_owned),
+            issuer: issuer.map(str::to_owned),
+            about: vec![Verb::Play],
+        }
+    }
+
     fn tokens(text: &str) -> Tokens {
-        Tokens::new(text, None, vec![Verb::Play]).unwrap()
+        Tokens::new(text, expected(None, None)).unwrap()
     }
 
     fn signed(claims: &serde_json::Value) -> String {
@@ -287,15 +304,29 @@ mod tests {
     }
 
     #[test]
+    fn a_token_for_another_audience_or_from_another_issuer_is_refused() {
+        use TokenFault::{Audience, Issuer};
+        for (audience, issuer, mut claims, fault) in [
+            (None, None, json!({"iss": "anybody"}), None),
+            (None, None, json!({"aud": "radio"}), Some(Audience)),
+            (None, None, json!({"aud": []}), Some(Audience)),
+            (Some("tv"), None, json!({}), Some(Audience)),
+            (Some("tv"), None, json!({"aud": "radio"}), Some(Audience)),
+            (Some("tv"), None, json!({"aud": ["radio", "tv"]}), None),
+            (None, Some("ours"), json!({"iss": "ours"}), None),
+            (None, Some("ours"), json!({"iss": "theirs"}), Some(Issuer)),
+            (None, Some("ours"), json!({}), Some(Issuer)),
+        ] {
+            claims["on"] = "live".into();
+            let tokens = Tokens::new(SECRET, expected(audience, issuer)).unwrap();
+            let verified = tokens.verify(&signed(&claims), AT, NOW);
+            assert_eq!(verified.err(), fault, "{audience:?} {issuer:?} {claims}");
+        }
+    }
+
+    #[test]
     fn what_is_not_signed_for_this_server_is_no_token() {
-        let checked = Tokens::new(SECRET, Some("tv".to_owned()), vec![Verb::Play]).unwrap();
         let open = json!({"on": "live"});
-        assert!(
-            checked.verify(&signed(&open), AT, NOW).is_err(),
-            "no audience"
-        );
-        let ours = signed(&json!({"on": "live", "aud": ["radio", "tv"]}));
-        assert!(checked.verify(&ours, AT, NOW).is_ok());
         let tokens = tokens(SECRET);
         let good = signed(&open);
         let (head, rest) = good.split_once('.').unwrap();
@@ -313,8 +344,8 @@ mod tests {
         {
             assert!(tokens.verify(wrong, AT, NOW).is_err(), "{wrong}");
         }
-        assert!(Tokens::new("\u{feff}\r\n", None, Vec::new()).is_err());
-        assert!(Tokens::new("-----BEGIN PUBLIC KEY-----\nAAAA", None, Vec::new()).is_err());
+        assert!(Tokens::new("\u{feff}\r\n", Expected::default()).is_err());
+        assert!(Tokens::new("-----BEGIN PUBLIC KEY-----\nAAAA", Expected::default()).is_err());
     }
 
     /// A token with this `kid`, and the set that verifies it.
@@ -341,7 +372,7 @@ mod tests {
             node::task::boxed(std::future::ready(Ok(signer.0.clone())))
         };
         let set = KeySet::start(String::new(), Box::new(download));
-        let tokens = Tokens::published(set, None, vec![Verb::Play]);
+        let tokens = Tokens::published(set, expected(None, None));
         tokens.refresh_keys().await;
         let (old, new) = (issued("old"), issued("new"));
         for (token, set) in [&old, &new] {

@@ -25,9 +25,6 @@ pub struct Access {
     /// Applications whose HTTP viewers are not presented to the application's [script](docs/scripts.md#access).
     /// `*` stands for all applications.
     pub http_without_script: Vec<String>,
-    /// Applications that refuse new clients while they have no [script](docs/scripts.md#access), for example before the first
-    /// deployment or after a restore. `*` stands for all applications.
-    pub needs_script: Vec<String>,
     /// Networks whose clients are refused. The refusal also covers pages and `/selvage/admin/`, whatever the access rules allow. A ban does
     /// not cover `/selvage/admin/`, so that you can lift a ban of your own address.
     pub refuse: Vec<String>,
@@ -49,7 +46,6 @@ impl Default for Access {
             open: false,
             trust_loopback: false,
             http_without_script: Vec::new(),
-            needs_script: Vec::new(),
             refuse: Vec::new(),
             allow: Vec::new(),
             tokens: TokenRules::default(),
@@ -79,8 +75,11 @@ pub struct TokenRules {
     /// A file with the authorities that sign the certificate of `key_url`, instead of those that browsers trust.
     #[serde(deserialize_with = "node::config::path")]
     pub ca: Option<PathBuf>,
-    /// The audience that tokens must have.
+    /// The value that a token's claim `aud` must include. Without this key, a token that has `aud` is refused. Required with
+    /// `key_url`, because a provider may sign the tokens of all its customers with the same keys.
     pub audience: Option<String>,
+    /// The value that a token's claim `iss` must have. Without this key, every issuer that has the signer's keys is accepted.
+    pub issuer: Option<String>,
 }
 
 /// A rule: what it allows, and its conditions, which must all hold. The limits of operations also hold for tokens and
@@ -134,11 +133,11 @@ pub struct Allow {
     pub slots: Vec<String>,
     /// The greatest amount of an increment, which must then be a whole number from 1.
     pub step: Option<u32>,
-    /// The maximum length of the lists that clients append to, regardless of the length that a client asks for. Without this key, a
-    /// client can empty a list by asking for a length of 1. New items also push out older ones when the slot reaches 64 KiB.
+    /// The maximum length of the lists that clients append to, regardless of the length that a client asks for. The default is
+    /// 4096. New items also push out older ones when the slot reaches 64 KiB.
     pub keep: Option<u32>,
     /// The most bytes of an appended item, up to 16384. A list has 64 KiB, so large items push out many others. The default
-    /// with `keep` is 64 KiB divided by `keep`, but at least 512.
+    /// is 64 KiB divided by `keep`, but at least 512.
     pub item_bytes: Option<u32>,
     /// How many increments, appends and changes of presence one connection may make per second. This number is also the size of a
     /// burst. Operations that have waited during a change of edges arrive together, and count against the burst.
@@ -272,6 +271,11 @@ impl Access {
                 "a file, or an address as key_url, together with tokens.about or a rule with token";
             return Err(Invalid::new("tokens.key_file", "''", expected));
         }
+        let audience = self.tokens.audience.as_deref().unwrap_or_default();
+        if self.tokens.key_url.is_some() && audience.is_empty() {
+            let expected = "the claim aud of your own tokens, beside key_url: the same keys may sign the tokens of other customers";
+            return Err(Invalid::new("tokens.audience", "''", expected));
+        }
         let asked = May::verbs(&self.ask.about);
         let mut policy = Policy {
             refuse,
@@ -282,7 +286,6 @@ impl Access {
             distrusts_loopback: !self.trust_loopback,
             webhook: asked.clone(),
             http_without_script: self.http_without_script.clone(),
-            needs_script: self.needs_script.clone(),
         };
         if !self.open {
             let is_free = |verb: &Verb| {
@@ -559,6 +562,10 @@ mod tests {
             ("[[allow]]\nmay = ['publish']\nbitrate = 'fast'", "6000k"),
             ("[[allow]]\nmay = ['play']\ntoken = true", "shared objects"),
             ("[[allow]]\nmay = ['read']\ntoken = true", "key_url"),
+            (
+                "[tokens]\nabout = ['play']\nkey_url = 'https://id.example.com/keys'",
+                "other customers",
+            ),
             ("refuse = ['host']", "10.0.0.0/8"),
         ] {
             let error = of(toml).unwrap_err();

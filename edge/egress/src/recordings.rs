@@ -7,6 +7,7 @@ use api::ApiReply;
 use model::{LogIndex, StreamKey};
 use node::budget::{Need, Permit};
 use recording::broadcast::Part;
+use recording::sessions::Tickets;
 use recording::{Entry, Format, Segment, Timeline, Version};
 
 use edge_access::{Delete, Gate, Grant, Play};
@@ -33,11 +34,14 @@ impl Recordings {
         own_token: &[u8],
     ) -> Result<Option<Grant<Play>>, Missing> {
         let is_valid = self.library.has_ticket(&stream, ticket, own_token).await?;
-        Ok(is_valid.then(|| Grant::play_as_operator(stream)))
+        Ok(is_valid.then(|| Grant::play_as_operator(stream, Tickets::broadcast_of(ticket))))
     }
 
     /// A viewer may know the name of a segment from before its broadcast was closed, trimmed or deleted.
     async fn part(&self, grant: &Grant<Play>, segment: &Segment) -> Result<Part, Missing> {
+        if grant.only_broadcast().is_some() {
+            self.check_broadcast(grant, segment).await?;
+        }
         let audience = grant.audience();
         let part = self
             .library
@@ -48,12 +52,30 @@ impl Recordings {
             .ok_or(Missing::Gone)
     }
 
+    /// Fails unless a segment belongs to the only broadcast that the grant opens.
+    async fn check_broadcast(&self, grant: &Grant<Play>, segment: &Segment) -> Result<(), Missing> {
+        let has = |found: &Found| found.grouping.is_of_session(&found.newest, segment);
+        if has(&self.find(grant).await) {
+            return Ok(());
+        }
+        // The first segment of a publish may still be open.
+        match self.find_newest(grant).await {
+            found if has(&found) => Ok(()),
+            found if found.is_unavailable => Err(Missing::Origin),
+            _ => Err(Missing::Gone),
+        }
+    }
+
     /// The library may have waited for a lease, and with it for settings that end the grant or narrow its audience.
     fn still_holds(&self, grant: &Grant<Play>, audience: Audience) -> bool {
         grant.watch().review(&self.gate).is_ok() && grant.audience() == audience
     }
 
     fn if_still_granted(&self, grant: &Grant<Play>, audience: Audience, found: Found) -> Found {
+        let found = match grant.only_broadcast() {
+            Some(id) => found.of_session(Some(id)),
+            None => found,
+        };
         if found.newest.entries().is_empty() || self.still_holds(grant, audience) {
             return found;
         }

@@ -321,7 +321,7 @@ impl Parts {
         tasks.spawn(node::task::boxed(apps_task.run()));
 
         let rules = gate.clone();
-        let is_restricted = Box::new(move || rules.policy().governs(access::Verb::Peer));
+        let is_restricted = Box::new(move || rules.restricts_peers());
         let peers_task = Peers::new(
             (config.rtmfp.clone(), is_restricted),
             peers_inbox,

@@ -22,6 +22,7 @@ mod clearing;
 mod deployments;
 mod durable;
 mod edges;
+mod guarding;
 mod homes;
 mod host;
 mod idle;
@@ -236,6 +237,8 @@ impl Apps {
             lead.clone(),
         ));
         node::task::spawn(follow(WeakApps(Arc::downgrade(&apps.0)), lead));
+        let weak = WeakApps(Arc::downgrade(&apps.0));
+        node::task::spawn(guarding::record_scripts(weak));
         node::task::spawn(load_on_startup(WeakApps(Arc::downgrade(&apps.0))));
         node::task::spawn(instance::watch(WeakApps(Arc::downgrade(&apps.0)), begun));
         apps

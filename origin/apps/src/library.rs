@@ -330,7 +330,13 @@ fn has_script(folder: &Path, app: &str) -> io::Result<bool> {
             paths.extend(names.map(|name| format!("{inner}/{name}")));
         }
     }
-    Ok(script::main_script(app, paths.iter().map(String::as_str)).is_some())
+    // A script under a wrong name was meant to decide about clients, too.
+    let is_server_script = |path: &String| {
+        let ending = path.rsplit_once('.').map(|(_, ending)| ending);
+        ending.is_some_and(|ending| ["asc", "far"].contains(&&*ending.to_ascii_lowercase()))
+    };
+    Ok(paths.iter().any(is_server_script)
+        || script::main_script(app, paths.iter().map(String::as_str)).is_some())
 }
 
 /// Whether a link leads to itself, perhaps through others.
@@ -438,8 +444,13 @@ mod tests {
         fs::write(folder.join("chat/Scripts/Chat.js"), "").unwrap();
         fs::write(folder.join("README"), "").unwrap();
         assert_eq!(listed(), Some(1));
-        fs::remove_dir_all(&folder).unwrap();
+        fs::create_dir(folder.join("shop")).unwrap();
         assert_eq!(listed(), Some(1));
+        fs::write(folder.join("shop/mian.asc"), "").unwrap();
+        assert_eq!(listed(), Some(2));
+        assert!(library.scripts(&AppName::new("shop").unwrap()).is_err());
+        fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(listed(), Some(2));
     }
 
     #[test]

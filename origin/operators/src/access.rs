@@ -1,5 +1,6 @@
 //! What operators decide at an origin for all edges: keys and bans.
 
+use access::issued::Hash;
 use api::live::{check_confirmed, refuse_ban};
 use api::response::{Bans, IssuedKey, Keys};
 use api::{ClientId, Error, KeyChange};
@@ -7,7 +8,9 @@ use fabric::v1::access_change::Change;
 use fabric::v1::access_server::Access as _;
 use fabric::v1::node_question::Kind;
 use fabric::v1::{AccessBan, AccessChange};
+use recording::sessions::Tickets;
 use reports::Survey;
+use settings::Draft;
 use tonic::Request;
 
 use super::log::Log;
@@ -105,6 +108,35 @@ impl Access {
             check_confirmed(&unconfirmed)?;
         }
         Ok(prepared.issued)
+    }
+
+    /// Lets clients without a key use a path that a key has closed.
+    pub(super) async fn open_path(&self, on: &str) -> Result<(), Error> {
+        let open = |draft: &mut Draft<'_>| settings::guard::open(draft, on);
+        self.log.transact(open).await?;
+        self.confirmed().await
+    }
+
+    /// Ends the tickets and the previews whose secrets have these hashes.
+    pub(super) async fn revoke_temporary(&self, hashes: &[Hash]) -> Result<(), Error> {
+        let revoke = |draft: &mut Draft<'_>| {
+            settings::link::revoke_previews(draft, hashes);
+            let streams = Vec::from_iter(draft.peek().keys::<Tickets>("").map(str::to_owned));
+            for stream in streams {
+                let row = draft.peek().get::<Tickets>(&stream).row;
+                if let Some(rest) = row.and_then(|tickets| tickets.without(hashes)) {
+                    draft.put(&stream, Some(&rest));
+                }
+            }
+            Ok(())
+        };
+        self.log.transact(revoke).await?;
+        check_confirmed(&self.reports.unconfirmed_closing().await)
+    }
+
+    /// Waits until all edges have the settings of this origin.
+    pub(super) async fn confirmed(&self) -> Result<(), Error> {
+        check_confirmed(&self.reports.unconfirmed().await)
     }
 
     /// Returns the edges that have not confirmed the change.

@@ -85,6 +85,19 @@ impl Apps {
         api::apps::reloaded(&app, counts.collect())
     }
 
+    /// Lets an application admit clients without the script that it has had.
+    pub(super) async fn forget(&self, app: &str) -> Result<(), Error> {
+        let (reports, _) = self.reports(&BTreeMap::new()).await;
+        let has_script = |report: &&AppsReport| report.apps.iter().any(|known| known.name == app);
+        if let Some(AppsReport { origin, .. }) = reports.iter().find(has_script) {
+            return Err(Error::Refused(format!(
+                "{origin} still has or runs the script of {app}: remove the script, and run selvage app reload {app}"
+            )));
+        }
+        let forget = |draft: &mut settings::Draft<'_>| settings::guard::forget_script(draft, app);
+        self.log.transact(forget).await
+    }
+
     /// Returns whether the object has changed.
     pub(super) async fn import(&self, import: api::Import) -> Result<bool, Error> {
         decided(DEPLOY_TIMEOUT, self.scripts.apps().import(import)).await

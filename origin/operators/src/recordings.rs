@@ -13,7 +13,7 @@ use node::task::boxed;
 use node_recordings::Wanted;
 use problems::Code;
 use recording::listing::{Listing, State};
-use recording::sessions::Tickets;
+use recording::sessions::{TicketTerms, Tickets};
 use settings::record::{self, Command};
 use tonic::Request;
 
@@ -193,6 +193,7 @@ impl Recordings {
     pub(super) async fn issue_ticket(
         &self,
         key: &StreamKey,
+        terms: TicketTerms,
         issuer: &[u8],
     ) -> Result<Ticket, Error> {
         self.log.current().await?;
@@ -207,18 +208,18 @@ impl Recordings {
         if !is_listed && self.listing(key).await?.timeline.entries().is_empty() {
             return Err(nothing());
         }
-        let ticket = node::admin::new_key().map_err(Error::Unavailable)?;
+        let ticket = terms.ticket(&node::admin::new_key().map_err(Error::Unavailable)?);
         let (hash, now_ms) = (access::issued::hash(&ticket), node::clock::now_ms());
         let add = self.log.transact(|draft| {
             let mut tickets: Tickets = draft.get(&key.to_string()).unwrap_or_default();
-            tickets.add(hash, issuer, now_ms);
+            tickets.add(hash, issuer, now_ms..terms.end_ms(now_ms));
             draft.put(&key.to_string(), Some(&tickets));
             Ok(())
         });
         add.await?;
         // The response has the only copy of the ticket, so it does not fail for an edge that is late.
         self.reports.unconfirmed().await;
-        Ok(show_ticket(key, &ticket, now_ms))
+        Ok(show_ticket(key, &ticket, terms.end_ms(now_ms)))
     }
 }
 

@@ -89,6 +89,10 @@ impl Running {
                     .change_key(change)
                     .await?
                     .map_or_else(|| done(()), routes::IssueKey::reply)),
+                Request::OpenPath(on) => boxed(self.access.open_path(&on)).await.map(done),
+                Request::RevokeTemporary(hashes) => {
+                    boxed(self.access.revoke_temporary(&hashes)).await.map(done)
+                }
                 Request::Recordings { page, scan } => {
                     let all = self.recordings.summaries(scan).await?;
                     Ok(routes::ListRecordings::reply(api::recordings::list(
@@ -115,10 +119,10 @@ impl Running {
                         recordings,
                     }))
                 }
-                Request::Ticket(key) => {
+                Request::Ticket(key, terms) => {
                     let ticket = self
                         .recordings
-                        .issue_ticket(&key, &call.token_fingerprint)
+                        .issue_ticket(&key, terms, &call.token_fingerprint)
                         .await;
                     ticket.map(routes::IssueTicket::reply)
                 }
@@ -162,6 +166,10 @@ impl Running {
                     .deploy(&app, files)
                     .await
                     .map(routes::DeployApplication::reply),
+                Request::ForgetScript(app) => {
+                    boxed(self.apps.forget(&app)).await?;
+                    boxed(self.access.confirmed()).await.map(done)
+                }
                 Request::Import(import) => {
                     let changed = self.apps.import(*import).await?;
                     Ok(routes::ImportObject::reply(Imported { changed }))

@@ -313,7 +313,7 @@ print(text + '.' + pack(run('dgst -sha256 -sign signer.key', text.encode())))";
 #[test]
 fn tokens_are_verified_with_the_keys_that_their_signer_publishes() {
     let folder = tempfile::tempdir().unwrap();
-    let sign = |kid| identity_provider(folder.path(), kid, "{\"on\":\"live\"}");
+    let sign = |kid| identity_provider(folder.path(), kid, r#"{"on":"live","aud":"tv"}"#);
     sign("1");
     let addr = ports::free(1)[0];
     let mut python = program("python3", "python3");
@@ -324,7 +324,9 @@ fn tokens_are_verified_with_the_keys_that_their_signer_publishes() {
         http::get_bytes(addr, "/jwks.json").is_ok()
     });
     let guarded = Guarded::start(
-        &format!("[access.tokens]\nabout = ['play']\nkey_url = 'http://{addr}/jwks.json'\n"),
+        &format!(
+            "[access.tokens]\nabout = ['play']\nkey_url = 'http://{addr}/jwks.json'\naudience = 'tv'\n"
+        ),
         &[],
     );
     until("the keys are there", SOON, || {

@@ -59,7 +59,7 @@ fn commands_print_the_urls_for_encoders_or_say_what_to_set() {
         [
             "https://tv.example.com/live/choir",
             "rtmps://in.example.com:443/live",
-            "srt://udp.example.com:9000?streamid=publish:live/KEY",
+            "srt://udp.example.com:9000?streamid=publish:live/SRT_KEY&passphrase=PASSPHRASE",
             "https://in.example.com/live/whip, with the stream key as the bearer token",
         ]
     );

@@ -191,7 +191,10 @@ fn viewers_stay_when_the_pulling_edge_is_killed_and_its_ffmpeg_ends_with_it() {
     let main = Cluster::plan(1, 1).start();
     let _publisher = peer::publish(Fixture::H264, &main.url(0, "live", "a"));
     // Only FFmpeg can do without dropping late packets.
-    let listener = format!("srt://{}?mode=listener&tlpktdrop=0", ports::free(1)[0]);
+    let listener = format!(
+        "srt://{}?mode=listener&tlpktdrop=0&passphrase=0123456789",
+        ports::free(1)[0]
+    );
     let rules = pull("a", "live/a", &main.url(0, "live", "a"), "")
         + &pull("waits", "live/b", &listener, "");
     let mut site = Cluster::plan(1, 3).start_with(&(with(Ffmpeg::Modern) + &rules));

@@ -147,7 +147,8 @@ fn pushes_reach_gosrt_and_libsrt_and_a_refusal_has_its_reason() {
 #[test]
 fn the_times_of_an_encoder_advance_after_26_hours() {
     let addr = ports::free(1)[0];
-    let site = Cluster::plan(1, 1).start_with(&pull("a", &format!("srt://{addr}?mode=listener")));
+    let url = format!("srt://{addr}?passphrase=0123456789");
+    let site = Cluster::plan(1, 1).start_with(&pull("a", &format!("{url}&mode=listener")));
     let mut viewer = Raw::connect(site.public(0), "live").unwrap();
     let stream = viewer.create_stream().unwrap();
     viewer.play(stream, "a").unwrap();
@@ -157,7 +158,7 @@ fn the_times_of_an_encoder_advance_after_26_hours() {
         Ffmpeg::Modern,
         &format!(
             "-probesize 32 -analyzeduration 1 -f data -raw_packet_size 1316 -i tcp://{} -map 0 -c copy \
-             -flush_packets 1 -f data srt://{addr}?connect_timeout=30000",
+             -flush_packets 1 -f data {url}&connect_timeout=30000",
             input.local_addr().unwrap()
         ),
     );

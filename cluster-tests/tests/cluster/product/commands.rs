@@ -87,7 +87,7 @@ impl Pair {
         let _live = Live::publish(self.edge.addr, "live", "a", Pace::real());
         let mut text = String::new();
         for words in [
-            "key new amy --may Play,read --on live --at-once 2 --key-file secret",
+            "key new amy --may Write,append --on live --at-once 2 --key-file secret",
             "key new amy",
             "key list",
             "key revoke amy",

@@ -111,10 +111,17 @@ mod needs_system {
             await shoot("recording");
             const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", {{ name: "MP4" }}).click()]);
             check(require("fs").statSync(await download.path()).size > 10000, "the download is empty");
+            const played = new URL(await page.locator("iframe").evaluate((frame) => frame.src));
+            const tickets = [new URL(download.url()), played].map((url) => url.searchParams.get("admin_ticket"));
+            check(tickets.every((ticket) => ticket?.includes(".")), "a ticket is not limited to its broadcast");
             await press("Delete all");
             await sees(page, "Nothing is recorded");
 
-            await press("Log out");
+            await Promise.all([page.waitForResponse(/revocations$/), press("Log out")]);
+            for (const ticket of tickets) {{
+                const url = download.url().replace(tickets[0], ticket);
+                check((await context.request.get(url)).status() === 403, "a ticket outlives the login");
+            }}
             await logIn("{READ_TOKEN}");
             await open("Keys");
             await sees(page, "never");

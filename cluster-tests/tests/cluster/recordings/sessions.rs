@@ -186,6 +186,61 @@ fn a_hidden_session_is_absent_for_viewers_and_open_to_a_ticket() {
 }
 
 #[test]
+fn a_ticket_opens_only_its_broadcast_until_it_expires_or_is_revoked() {
+    let site = Cluster::plan(1, 1).start();
+    let (api, edge) = (site.api(0), site.public(0));
+    let [own, other] = [ended_session(&site), ended_session(&site)];
+    for id in [own, other] {
+        site.command(&api, &format!("broadcast visibility live/rec {id} hidden"));
+    }
+    let issue = |terms: &str| {
+        let issued = api.must(&format!("POST /tickets?stream=live/rec{terms}"));
+        issued["ticket"].as_str().unwrap().to_owned()
+    };
+    let with = |ticket: &str, rest: &str| get(edge, &format!("{rest}admin_ticket={ticket}"));
+    let (whole, ticket) = (issue(""), issue(&format!("&broadcast={own}")));
+    until("the edge lists both", SOON, || {
+        shown(edge, &format!("?admin_ticket={whole}")) == json!([[own], [other]])
+    });
+    assert_eq!(
+        shown(edge, &format!("?admin_ticket={ticket}")),
+        json!([[own]])
+    );
+    for (id, status) in [(own, 200), (other, 404)] {
+        let playlist = with(&whole, &format!("/index.m3u8?publish={id}&")).text();
+        let segment = playlist
+            .lines()
+            .find(|line| !line.starts_with('#'))
+            .unwrap();
+        let segment = format!("/{}?", segment.split_once('?').unwrap().0);
+        assert_eq!(with(&ticket, &segment).status, status);
+        for file in [".mp4", ".flv", "/index.m3u8"] {
+            assert_eq!(
+                with(&ticket, &format!("{file}?publish={id}&")).status,
+                status
+            );
+        }
+    }
+    let file = |ticket: &str, rest: &str| with(ticket, rest).into_success().unwrap();
+    assert!(file(&ticket, ".flv?") == file(&whole, &format!(".flv?publish={own}&")));
+    let (_, secret) = ticket.split_once('.').unwrap();
+    for changed in [secret, &format!("{other}.{secret}")] {
+        assert_eq!(with(changed, ".flv?").status, 403);
+    }
+
+    api.must(&format!(
+        "POST /revocations {}",
+        json!({"secrets": [ticket]})
+    ));
+    let statuses = [&ticket, &whole].map(|ticket| with(ticket, ".flv?").status);
+    assert_eq!(statuses, [403, 200]);
+    let short = issue("&seconds=1");
+    until("the ticket expires", SOON, || {
+        with(&short, ".flv?").status == 403
+    });
+}
+
+#[test]
 fn a_script_neither_measures_nor_copies_a_hidden_session() {
     let site = Cluster::plan(1, 1).start();
     let api = &site.origin_api(0);

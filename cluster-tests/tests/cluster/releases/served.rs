@@ -57,7 +57,7 @@ fn write_data(launch: Launch, written: &Path) {
     until_ok(SOON, || has_frames(server.rtmp, "main", &recorded()));
 
     server.plan.write("viewer.key", VIEWER_KEY);
-    server.tell("key new viewer --may play,write --on live --key-file viewer.key");
+    server.tell("key new viewer --may write --on live --key-file viewer.key");
     let url = format!("rtmp://{}/live?key={VIEWER_KEY}", server.rtmp);
     run(&server, &format!("so set --persistent {url} board slot=42"));
     server.plan.write("push.key", PUSH_KEY);

@@ -150,7 +150,7 @@ impl Canaries {
     pub(super) fn edge(&self, has_key_url: bool) -> String {
         let web = "http://amy:CANARY@SERVER/CANARY?key=CANARY";
         let tokens = match has_key_url {
-            true => format!("key_url = <access.tokens.key_url> {web}"),
+            true => format!("audience = 'tv'\nkey_url = <access.tokens.key_url> {web}"),
             false => "key_file = <access.tokens.key_file> CANARY".to_owned(),
         };
         let group = "G:027f020100010101020103010c050e636e727900";

@@ -11,7 +11,7 @@ use access::{Peer, Rates};
 use node::budget::Payer;
 use node::http::subscriber;
 use parking_lot::{Mutex, MutexGuard};
-use srt::{Action, Call, Heard, Listener, Reason, Unlocked};
+use srt::{Action, Call, Heard, Listener, Passphrase, Reason, Unlocked};
 use tracing::{info, warn};
 
 use super::request::Wanted;
@@ -135,7 +135,15 @@ impl Calls {
                 Fault::from(&Refusal::banned()),
             ));
         }
-        let wanted = Wanted::parse(call.stream_id());
+        let gate = &self.context.settings.gate;
+        let (stream_id, passphrase) = match gate.decrypt_srt(call.stream_id().expose()) {
+            Some(own) => match Passphrase::new(own.passphrase) {
+                Ok(passphrase) => (own.stream_id, Some(passphrase)),
+                Err(_) => unreachable!("the passphrase of a key has 32 characters"),
+            },
+            None => (call.stream_id().clone(), self.shared.0.passphrase.clone()),
+        };
+        let wanted = Wanted::parse(&stream_id);
         let is_encoder = wanted
             .as_ref()
             .is_ok_and(|it| it.id.action == Action::Publish);
@@ -143,7 +151,7 @@ impl Calls {
             self.context.edge_metrics.refused(limit);
             Rejection(Reason::OVERLOAD, limit.into())
         })?;
-        let Some(unlocked) = self.unlock(call, peer.ip(), now)? else {
+        let Some(unlocked) = self.unlock(call, passphrase.as_ref(), peer.ip(), now)? else {
             return Ok(());
         };
         let wanted =
@@ -206,10 +214,11 @@ impl Calls {
     fn unlock(
         &self,
         call: &Call,
+        passphrase: Option<&Passphrase>,
         address: IpAddr,
         now: Instant,
     ) -> Result<Option<Unlocked>, Rejection> {
-        let (passphrase, guesses) = (self.shared.0.passphrase.as_ref(), &self.shared.0.guesses);
+        let guesses = &self.shared.0.guesses;
         if passphrase.is_some() && call.is_encrypted() {
             if guesses.is_limited(address) {
                 let why =
@@ -223,10 +232,10 @@ impl Calls {
         let rejection = |reason| {
             let why = match (passphrase.is_some(), call.is_encrypted()) {
                 (false, _) => {
-                    "The caller has a passphrase, but srt.passphrase_file is not set.".to_owned()
+                    "The caller has a passphrase, but no known SRT key, and srt.passphrase_file is not set.".to_owned()
                 }
                 (true, false) => {
-                    "The caller has no passphrase, but srt.passphrase_file is set.".to_owned()
+                    "The caller has no passphrase, but its SRT key or srt.passphrase_file needs one.".to_owned()
                 }
                 (true, true) => {
                     guesses.note_wrong(address);

@@ -13,6 +13,7 @@
 
 mod bans;
 mod channels;
+mod closed_paths;
 mod closure;
 mod disclosure;
 mod grant;
@@ -53,10 +54,11 @@ pub use self::script::ScriptAccess;
 pub use self::standing::Standing;
 pub use self::withdrawals::{Replay, Withdrawal};
 use crate::channel::{ChannelName, Suffixes, Visibility};
+use crate::closed_paths::ClosedPaths;
 use crate::closure::Closure;
 use crate::issued::IssuedKeys;
 pub use crate::pattern::is_in_folders;
-use crate::{Network, Policy, Rates};
+use crate::{Network, Policy, Rates, Verb, srt};
 
 /// The two clocks of the gate.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -95,6 +97,7 @@ pub struct Gate {
     policy: Arc<Policy>,
     wait: Duration,
     issued: IssuedKeys,
+    closed: ClosedPaths,
     knowledge: Knowledge,
     closure: Closure,
     /// See [`Self::set_contact`].
@@ -117,6 +120,8 @@ pub struct Gate {
     deleted: BTreeMap<ChannelName, Duration>,
     /// The applications with a deployed version. They have a script even before an origin has reported that.
     deployed: BTreeSet<String>,
+    /// The applications that have had a script. They refuse clients while it is missing.
+    scripted: BTreeSet<String>,
     bans: Bans,
     publishes: Option<Rates<IpAddr, Duration>>,
     guesses: Guesses,
@@ -136,6 +141,7 @@ impl Gate {
             policy,
             wait: settings.wait,
             issued: IssuedKeys::default(),
+            closed: ClosedPaths::default(),
             knowledge: Knowledge::None,
             closure: Closure::default(),
             contact_until: Duration::MAX,
@@ -150,6 +156,7 @@ impl Gate {
             opened: BTreeMap::new(),
             deleted: BTreeMap::new(),
             deployed: BTreeSet::new(),
+            scripted: BTreeSet::new(),
             bans: Bans::default(),
             publishes: (publishes > 0).then(|| Rates::new(publishes, ADDRESSES_MAX)),
             guesses: Guesses::new(settings.guesses_per_second),
@@ -200,9 +207,10 @@ impl Gate {
         if self.knowledge == Knowledge::None || self.refuses(caller.peer.ip(), now) {
             return Vec::new();
         }
-        let caller = match self.policy.is_open(crate::Verb::Play) {
-            true => caller.clone(),
-            false => self.without_excess_guesses(caller, now),
+        let caller = if self.policy.is_open(Verb::Play) && !self.closed.has_any(Verb::Play) {
+            caller.clone()
+        } else {
+            self.without_excess_guesses(caller, now)
         };
         let grant = |key: &StreamKey| {
             let asked = Request::play(caller.clone(), key.clone()).asked;
@@ -224,6 +232,12 @@ impl Gate {
         // Rules and channels name only sources, so they cannot protect a rendition under its own name.
         let sources = streams.into_iter().filter(|it| !it.is_rendition());
         sources.filter_map(grant).collect()
+    }
+
+    /// The stream ID and the passphrase of an SRT caller that has an [encrypted key](srt). This decides nothing.
+    #[must_use]
+    pub fn decrypt_srt(&self, stream_id: &str) -> Option<srt::Decrypted> {
+        srt::decrypt(&self.issued, stream_id)
     }
 
     // ----- what operators and the cluster decide
@@ -262,6 +276,15 @@ impl Gate {
             true => self.deployed.insert(app.to_owned()),
             false => self.deployed.remove(app),
         };
+    }
+
+    /// Sets whether an application has had a script.
+    pub fn set_scripted(&mut self, app: &str, is_scripted: bool) {
+        if is_scripted {
+            self.scripted.insert(app.to_owned());
+        } else {
+            self.scripted.remove(app);
+        }
     }
 
     /// Refuses new requests from a network until then.
@@ -422,10 +445,11 @@ impl Gate {
             // The data may be closed.
             (Knowledge::None, _) => true,
             (_, Wanted::Play(stream)) if self.is_privacy_unknown(stream) => true,
+            (_, Wanted::Play(stream)) if self.may_have_closed_source(stream) => true,
             (Knowledge::Confirmed, _) | (_, Wanted::Delete(_)) => false,
             // The name of the stream may be a key, which must not become public.
             (_, Wanted::Publish(_)) => true,
-            (_, Wanted::Play(_)) if self.policy.is_open(crate::Verb::Play) => false,
+            (_, Wanted::Play(stream)) if self.is_open_to_play(stream) => false,
             (Knowledge::Unconfirmed, _) => has_issued_key(),
         };
         let lacks_scripts = self.scripts.is_none() && !matches!(wanted, Wanted::Delete(_));
@@ -488,10 +512,7 @@ impl Gate {
             Wanted::Connect(_) | Wanted::Publish(_) | Wanted::Play(_) | Wanted::Delete(_) => {}
         }
         if let Some(at) = instances.iter().find(|it| !self.has_script(&it.app)) {
-            let why = format!(
-                "The application {} has no script, and access.needs_script lists it.",
-                at.app
-            );
+            let why = format!("The script of the application {} is missing.", at.app);
             return Err(Refusal::new(Cause::Unavailable, "no_script", why));
         }
         let answers = || caller.script.iter().chain(accepted);
@@ -505,7 +526,7 @@ impl Gate {
         let lists_app = |names: &[String]| names.iter().any(|it| it == "*" || it == app.as_str());
         let is_http_viewer = caller.is_http && asked.wanted.is_play();
         let is_open = is_http_viewer && lists_app(&self.policy.http_without_script);
-        let is_scripted = self.has_script(app) || lists_app(&self.policy.needs_script);
+        let is_scripted = self.has_script(app) || self.scripted.contains(app.as_str());
         is_scripted && !is_open && !caller.skips_scripts
     }
 

@@ -1,6 +1,6 @@
 //! Keys that operators issue for all edges.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -74,9 +74,9 @@ impl Presented {
 #[derive(Clone, Debug, Default)]
 pub struct IssuedKeys {
     by_name: BTreeMap<String, Arc<IssuedKey>>,
-    by_secret: HashMap<Hash, Arc<IssuedKey>>,
+    by_secret: BTreeMap<Hash, Arc<IssuedKey>>,
     /// The secrets that were replaced without a grace period. They are apart, because another key may have one of them now.
-    by_replaced_secret: HashMap<Hash, Arc<IssuedKey>>,
+    by_replaced_secret: BTreeMap<Hash, Arc<IssuedKey>>,
     /// How many keys are about connections.
     for_connections: usize,
 }
@@ -120,7 +120,7 @@ impl IssuedKeys {
         true
     }
 
-    fn index(&mut self, until: Option<Duration>) -> &mut HashMap<Hash, Arc<IssuedKey>> {
+    fn index(&mut self, until: Option<Duration>) -> &mut BTreeMap<Hash, Arc<IssuedKey>> {
         match until == Some(Duration::ZERO) {
             true => &mut self.by_replaced_secret,
             false => &mut self.by_secret,
@@ -133,6 +133,16 @@ impl IssuedKeys {
             Some(found) => found.until.is_some_and(|it| it <= now).then_some(found.key),
             None => self.by_replaced_secret.get(&hash(secret)).cloned(),
         }
+    }
+
+    /// The hashes of valid and outdated secrets that begin with these bytes.
+    pub(crate) fn hashes_with(&self, prefix: &[u8]) -> impl Iterator<Item = &Hash> {
+        let first: Hash = std::array::from_fn(|at| prefix.get(at).copied().unwrap_or(0));
+        let indexes = [&self.by_secret, &self.by_replaced_secret].into_iter();
+        indexes.flat_map(move |index| {
+            let hashes = index.range(first..).map(|(hash, _)| hash);
+            hashes.take_while(move |hash| hash.starts_with(prefix))
+        })
     }
 
     /// The keys that allow to play and are no links.

@@ -5,7 +5,7 @@
 //!
 //! A [`Policy`] is asked once for each request of a client. What no rule is about is allowed, or only to clients on this
 //! machine ([`Policy::local_only`]). Otherwise one rule, token or [issued key](issued) must allow it, with all of its
-//! conditions. Nothing is denied but by [`Policy::refuse`].
+//! conditions. Nothing is denied but by [`Policy::refuse`], and on the paths that keys have [closed](closed_paths).
 //!
 //! ```
 //! use selvage_access::{Client, Key, Policy, Rule, Verb};
@@ -28,6 +28,7 @@
 
 pub mod ask;
 pub mod channel;
+pub mod closed_paths;
 pub mod closure;
 pub mod coding;
 mod deletion;
@@ -47,6 +48,7 @@ mod peer;
 mod policy;
 mod rates;
 pub mod spelling;
+pub mod srt;
 mod token;
 
 pub use deletion::Deletion;

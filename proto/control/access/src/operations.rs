@@ -22,6 +22,8 @@ pub struct Wanted<'a> {
 /// The terms on which an operation is allowed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Allowed {
+    /// The client may write the object, so it may also choose the length of a list.
+    pub is_writer: bool,
     /// The number of the rule. All operations that it allows count against one rate.
     pub rule: usize,
     /// See [`OperationLimits::rate`].
@@ -167,6 +169,7 @@ impl Rights {
                 Ok(()) if best.is_none_or(|best| speed(best.rate) < speed(rate)) => {
                     let rule = allowance.rule;
                     best = Some(Allowed {
+                        is_writer: false,
                         rule,
                         rate,
                         keep,

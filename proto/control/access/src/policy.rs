@@ -82,7 +82,7 @@ pub struct OperationLimits {
     pub slots: Vec<String>,
     /// The greatest amount of an increment, which must then be a whole number from 1.
     pub step: Option<f64>,
-    /// The maximum length of a list after `append`. It replaces the length that the client asks for.
+    /// The maximum length of a list after `append`.
     pub keep: Option<u32>,
     /// The bytes of an appended item. Without this limit, `keep` implies one.
     pub item_bytes: Option<u32>,
@@ -131,8 +131,6 @@ pub struct Policy {
     pub webhook: Vec<Verb>,
     /// Applications whose HTTP viewers are not presented to the script. `*` is all of them.
     pub http_without_script: Vec<String>,
-    /// Applications that refuse new clients while they have no script. `*` is all of them.
-    pub needs_script: Vec<String>,
 }
 
 /// What is known of a client.
@@ -195,6 +193,16 @@ impl Client<'_> {
             issued: Vec::new(),
             now: Duration::ZERO,
         }
+    }
+
+    /// The folders of objects for which the client's issued keys allow an action in an instance.
+    pub(crate) fn folders_of_keys(&self, verb: Verb, app: &str, instance: &str) -> Vec<String> {
+        let valid = self.issued.iter().filter(|presented| {
+            let is_over = presented.until.is_some_and(|until| until <= self.now);
+            presented.key.may.contains(&verb) && !is_over
+        });
+        let folders = valid.filter_map(|presented| presented.key.on.folder_in(app, instance));
+        folders.collect()
     }
 
     /// A loopback network stands for this machine, so it does not contain clients whose requests only pass through it.
@@ -408,11 +416,7 @@ impl Policy {
         let granted = client.tokens.iter().filter(is_valid);
         let granted = granted.flat_map(|token| &token.on);
         let granted = granted.filter_map(|on| on.folder_in(app, instance));
-        let issued = client.issued.iter().filter(|it| {
-            let is_over = it.until.is_some_and(|until| until <= client.now);
-            it.key.may.contains(&verb) && !is_over
-        });
-        let issued = issued.filter_map(|it| it.key.on.folder_in(app, instance));
+        let issued = client.folders_of_keys(verb, app, instance);
         Some(folders.chain(granted).chain(issued).collect())
     }
 

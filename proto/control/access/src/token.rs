@@ -47,6 +47,8 @@ pub enum TokenFault {
     Claims,
     /// Its `aud` is not this server's.
     Audience,
+    /// Its `iss` is not the configured issuer.
+    Issuer,
     /// Its `from` does not include the client's address.
     Address,
     /// Its `on` does not include the name.
@@ -86,6 +88,7 @@ impl TokenFault {
             Self::Signature => "this one has a wrong signature",
             Self::Claims => "this one lacks the claim on, or has a claim in the wrong form",
             Self::Audience => "this one is for another audience",
+            Self::Issuer => "this one is from another issuer",
             Self::Address => "this one is for another address",
             Self::OtherName => "this one is for another stream",
             Self::OtherAction => "this one is for another action",

@@ -4,7 +4,7 @@ use messages::v1::AccessChange;
 use model::Secret;
 use settings::key::Named;
 
-use crate::response::{IssuedKey, Key, Keys};
+use crate::response::{ClosedPath, IssuedKey, Key, Keys};
 use crate::{Error, owned};
 
 /// A request that changes a key.
@@ -90,15 +90,23 @@ impl KeyChange {
 #[must_use]
 pub fn list(tables: &settings::Tables) -> Keys {
     let keys = settings::key::all(tables).into_iter().map(show).collect();
-    Keys { keys }
+    let rows = tables.rows::<settings::guard::ClosedPath>();
+    let closed = rows.map(|(on, row)| ClosedPath {
+        on: owned(on),
+        may: words(row.may),
+    });
+    let closed = closed.collect();
+    Keys { keys, closed }
+}
+
+fn words(may: u32) -> Vec<String> {
+    messages::access::verbs(may).map(str::to_owned).collect()
 }
 
 fn show(Named { name, key }: Named) -> Key {
     Key {
         name,
-        may: messages::access::verbs(key.may)
-            .map(str::to_owned)
-            .collect(),
+        may: words(key.may),
         on: owned(&key.on),
         public: owned(&key.public),
         issued: key.issued,

@@ -145,14 +145,16 @@ pub fn incomplete() -> Error {
     )
 }
 
-/// A ticket that was issued at `now_ms`.
+/// A ticket that ends at `until_ms`.
 #[must_use]
-pub fn show_ticket(key: &StreamKey, ticket: &str, now_ms: u64) -> Ticket {
+pub fn show_ticket(key: &StreamKey, ticket: &str, until_ms: u64) -> Ticket {
     let path = key.path();
     let path = model::url::encode_path(&path);
+    let only = Tickets::broadcast_of(ticket).map(|id| format!("publish={}&", id.0));
+    let (only, parameter) = (only.unwrap_or_default(), Tickets::PARAMETER);
     Ticket {
         ticket: ticket.to_owned(),
-        until: now_ms.saturating_add(Tickets::VALID_MS) / 1_000,
-        page: format!("/recordings/{path}?{}={ticket}", Tickets::PARAMETER),
+        until: until_ms / 1_000,
+        page: format!("/recordings/{path}?{only}{parameter}={ticket}"),
     }
 }

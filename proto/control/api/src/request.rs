@@ -75,6 +75,10 @@ pub enum Request {
     Keys,
     /// Issues, rotates or revokes a key.
     ChangeKey(KeyChange),
+    /// Opens the path with this pattern, which keys have closed. The empty pattern stands for all paths.
+    OpenPath(String),
+    /// Ends the tickets and previews whose secrets have these hashes.
+    RevokeTemporary(Vec<access::issued::Hash>),
     /// The recordings.
     Recordings {
         /// Which of them.
@@ -91,7 +95,7 @@ pub enum Request {
     /// Stops expecting the missing media of a recording, or of all recordings.
     ForgetLosses(Option<StreamKey>),
     /// Issues a [ticket](recording::sessions::Tickets) for a recording.
-    Ticket(StreamKey),
+    Ticket(StreamKey, recording::sessions::TicketTerms),
     /// Stops recording a broadcast that is on air.
     StopRecording(StreamKey, Which),
     /// Something about the broadcasts of a stream.
@@ -116,6 +120,8 @@ pub enum Request {
         /// goes back to the version before.
         files: Option<String>,
     },
+    /// Lets an application admit clients without the script that it has had.
+    ForgetScript(String),
     /// Stores a persistent shared object of an application.
     Import(Box<Import>),
     /// The rules for pushes, pulls and qualities, with their jobs.

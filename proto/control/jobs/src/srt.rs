@@ -227,6 +227,8 @@ const OPTIONS: &[(&str, &str)] = options!(
 
 const UNKNOWN: &str = "only SRT options that FFmpeg knows, such as mode, passphrase, streamid and latency, and no & in a value";
 
+const UNPROTECTED: &str = "&passphrase=… with 10 to 80 characters, and no enforced_encryption=0: otherwise anybody could publish at this listener";
+
 const MISPLACED: &str =
     "SRT options after one ?, with & between them, such as ?mode=listener&passphrase=…";
 
@@ -255,7 +257,14 @@ pub(crate) fn check(login: &str, rest: &str, key: &str) -> Result<(), &'static s
             return Err(MISPLACED);
         }
     }
-    Options::parse(rest, key, &str::to_owned).map(drop)
+    let options = Options::parse(rest, key, &str::to_owned)?;
+    // A listener ignores stream IDs, so only its passphrase keeps strangers off the air.
+    let mut enforced = url::values(query, "enforced_encryption");
+    let is_enforced = enforced.all(|value| ["1", "true"].contains(&value));
+    if is_listener && (options.passphrases.is_empty() || !is_enforced) {
+        return Err(UNPROTECTED);
+    }
+    Ok(())
 }
 
 fn probable(name: &str) -> &'static str {

@@ -83,6 +83,7 @@ pub fn deploy(draft: &mut Draft<'_>, app: &AppName, files: &Upload) -> Result<u3
         previous: last.current,
     };
     draft.put(app.as_str(), Some(&row));
+    crate::guard::note_script(draft, app.as_str());
     Ok(number)
 }
 
@@ -95,5 +96,6 @@ pub fn roll_back(draft: &mut Draft<'_>, app: &AppName) -> Result<Option<u32>, Re
     let mut row = row.ok_or_else(|| Refusal::NotFound(format!("{app} was never deployed")))?;
     std::mem::swap(&mut row.current, &mut row.previous);
     draft.put(app.as_str(), Some(&row));
+    crate::guard::note_script(draft, app.as_str());
     Ok(row.current.map(|it| it.number))
 }

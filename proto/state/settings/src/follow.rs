@@ -5,6 +5,7 @@
 
 use std::sync::Arc;
 
+use access::Verb;
 use access::channel::{ChannelName, Visibility};
 use access::gate::{Gate, Now, Withdrawal};
 use access::issued::{Hash, IssuedKey, LinkTo};
@@ -20,18 +21,21 @@ use crate::ban::Ban;
 use crate::channel::Channel;
 use crate::deployment::Deployment;
 use crate::erasure::Erasure;
+use crate::guard::{ClosedPath, Scripted};
 use crate::key::{Key, Named};
 use crate::link::Link;
 
 /// The tables that every edge has a copy of.
-pub const FOLLOWED: [&str; 13] = [
+pub const FOLLOWED: [&str; 15] = [
     Channel::TABLE,
     crate::chat::Current::TABLE,
     Link::TABLE,
     Key::TABLE,
+    ClosedPath::TABLE,
     Ban::TABLE,
     crate::closure::Reason::TABLE,
     Deployment::TABLE,
+    Scripted::TABLE,
     Broadcast::TABLE,
     Unlabelled::TABLE,
     Started::TABLE,
@@ -193,6 +197,9 @@ pub struct ForGate {
     /// A deleted channel is not listed, because its renditions stay closed for a while.
     suffixes: Vec<(ChannelName, Vec<String>)>,
     deployed: Vec<(String, bool)>,
+    scripted: Vec<(String, bool)>,
+    /// The actions that need a key on each changed path.
+    closed: Vec<(String, Vec<Verb>)>,
     /// Each withdrawal has the wall time until which it matters.
     withdrawals: Vec<(Withdrawal, u64)>,
 }
@@ -235,6 +242,15 @@ impl ForGate {
             let current = row.after.and_then(|it| it.row::<Deployment>()?.current);
             Some((row.path.key::<Deployment>()?.to_owned(), current.is_some()))
         });
+        let scripted = after
+            .since(before, Scripted::TABLE)
+            .filter_map(|row| Some((row.path.key::<Scripted>()?.to_owned(), row.after.is_some())));
+        let closed = after.since(before, ClosedPath::TABLE).filter_map(|row| {
+            let unreadable = ClosedPath { may: u32::MAX };
+            let closed = row.after.map(|stored| stored.row().unwrap_or(unreadable));
+            let on = row.path.key::<ClosedPath>()?.to_owned();
+            Some((on, closed.unwrap_or_default().actions()))
+        });
         Self {
             closure: crate::closure::of(after),
             keys: revoked
@@ -247,6 +263,8 @@ impl ForGate {
             credentials: credentials.collect(),
             suffixes: suffixes.collect(),
             deployed: deployed.collect(),
+            scripted: scripted.collect(),
+            closed: closed.collect(),
             withdrawals: crate::broadcast::withdrawals(before, after),
         }
     }
@@ -275,6 +293,13 @@ impl ForGate {
         }
         for (app, is_deployed) in self.deployed {
             gate.set_deployed(&app, is_deployed);
+        }
+        for (app, is_scripted) in self.scripted {
+            gate.set_scripted(&app, is_scripted);
+        }
+        for (on, actions) in self.closed {
+            gate.set_closed(&on, &actions);
+            is_less = true;
         }
         for (withdrawal, until_ms) in self.withdrawals {
             if now.unix.as_millis() < until_ms.into() {

@@ -91,11 +91,9 @@ impl Named {
             let end = end.min(key.until.unwrap_or(end));
             (hash.0, Some(Duration::from_secs(end)))
         });
-        let verbs = VERBS.into_iter().zip(0..);
-        let allowed = verbs.filter(|(_, bit)| key.may & 1 << bit != 0);
         Some(IssuedKey {
             name,
-            may: allowed.map(|(verb, _)| verb).collect(),
+            may: verbs(key.may),
             on: match key.on.as_str() {
                 "" => Pattern::everything(),
                 on => on.parse().ok()?,
@@ -106,6 +104,20 @@ impl Named {
             link,
         })
     }
+}
+
+/// The verbs that the bits of [`Key::may`] stand for.
+pub(crate) fn verbs(may: u32) -> Vec<Verb> {
+    let all = VERBS.into_iter().zip(0..);
+    let allowed = all.filter(|(_, bit)| may & 1 << bit != 0);
+    allowed.map(|(verb, _)| verb).collect()
+}
+
+/// The reverse of [`verbs`].
+pub(crate) fn bits(verbs: &[Verb]) -> u32 {
+    let all = VERBS.into_iter().zip(0..);
+    let named = all.filter(|(verb, _)| verbs.contains(verb));
+    named.map(|(_, bit)| 1_u32 << bit).sum()
 }
 
 /// The keys that are rows of their own.

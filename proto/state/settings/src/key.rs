@@ -66,6 +66,7 @@ pub fn change(draft: &mut Draft<'_>, change: &Change, now: u64) -> Result<(), Re
             if known.is_none() {
                 check_room(draft.peek())?;
             }
+            crate::guard::close(draft, &new.key)?;
             store(draft, &new.name, Some(new.key.clone()));
         }
         Change::Rotate {

@@ -14,6 +14,7 @@
 //! | [`link`] | the share links and previews of channels |
 //! | [`key`], [`ban`] | other issued keys; bans |
 //! | [`closure`] | why the data is closed: a restore, or the access rules that have guarded it |
+//! | [`guard`] | the applications and paths that stay closed without their script or key |
 //! | [`rule`], [`record`] | rules for jobs and recording commands of streams without a channel |
 //! | [`deployment`] | the versions of deployed applications |
 //! | [`durable`] | what scripts keep across restarts |
@@ -36,6 +37,7 @@ pub mod deployment;
 pub mod durable;
 pub mod erasure;
 pub mod follow;
+pub mod guard;
 mod issued;
 pub mod key;
 pub mod lease;

@@ -1,7 +1,7 @@
 //! Share links and previews: keys that allow to play one channel. They are rows of their own, because a channel may have hundreds.
 
 use access::channel::ChannelName;
-use access::issued::LinkTo;
+use access::issued::{Hash, LinkTo};
 use ledger::limits::KEYS_MAX;
 use ledger::tables::{Draft, Tables};
 use serde::{Deserialize, Serialize};
@@ -130,6 +130,15 @@ pub(crate) fn revoke(
     }
     draft.remove::<Link>(&key);
     Ok(())
+}
+
+/// Revokes the previews whose secrets have these hashes.
+pub fn revoke_previews(draft: &mut Draft<'_>, hashes: &[Hash]) {
+    let links = draft.peek().rows::<Link>();
+    let meant = links.filter(|(_, link)| link.is_preview && hashes.contains(&link.hash.0));
+    for key in Vec::from_iter(meant.map(|(key, _)| key.to_owned())) {
+        draft.remove::<Link>(&key);
+    }
 }
 
 pub(crate) fn revoke_all(draft: &mut Draft<'_>, channel: &ChannelName) {

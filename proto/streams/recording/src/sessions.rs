@@ -21,7 +21,7 @@ use model::Epoch;
 
 pub use self::clip::{Clip, parse_time};
 pub use self::file_name::{content_disposition, file_name};
-pub use self::tickets::Tickets;
+pub use self::tickets::{TicketTerms, Tickets};
 use crate::broadcast::{Broadcast, Part, Visibility};
 pub use crate::decisions::{Audience, Decisions, Unlabelled};
 use crate::publish::Publish;
@@ -113,6 +113,14 @@ impl Grouping {
             .owner(segment)
             .map(|it| (it.tag, Some(it.id)));
         row.or(segment.label().map(|it| (it.tag, None)))
+    }
+
+    /// Whether a segment belongs to the session that is the whole timeline. The timeline may be an outline, which lacks most names.
+    #[must_use]
+    pub fn is_of_session(&self, session: &Timeline, segment: &Segment) -> bool {
+        let group = self.group(segment);
+        let mut known = session.entries().iter().map(|entry| &entry.segment);
+        known.any(|own| own.epoch == segment.epoch && self.group(own) == group)
     }
 
     /// The session that a user means.

@@ -113,8 +113,7 @@ pub(super) fn draining(timeouts: Timeouts) {
 }
 
 pub(super) fn script(timeouts: Timeouts) {
-    let plan = Cluster::plan(1, 1).with("[access]\nneeds_script = ['notes']\n");
-    let mut scene = Scene::start(timeouts, plan);
+    let mut scene = Scene::start(timeouts, Cluster::plan(1, 1));
     scene
         .api
         .must(r#"POST /apps/notes/deploy {"files": {"main.asc": "1;"}}"#);

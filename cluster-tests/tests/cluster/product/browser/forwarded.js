@@ -47,7 +47,7 @@ module.exports = async ({ browser, sees, told }, { admin, rtmp, nobody, token, r
   await view("Settings");
   const [server, key] = [await copied("server"), await copied("stream key")];
   assert.equal(server, `rtmp://${rtmp}/live`);
-  assert.match(await copied("SRT URL"), new RegExp(`^srt://${rtmp.split(":")[0]}:\\d+\\?streamid=publish:live/${key}$`));
+  assert.match(await copied("SRT URL"), new RegExp(`^srt://${rtmp.split(":")[0]}:\\d+\\?streamid=publish:live/srt-[0-9a-f]+&passphrase=[0-9a-f]{32}$`));
   await sees(page, "works only on the server itself");
 
   for (const name of ["Title", "Description", "Text while off air", "Who is it for?"]) {

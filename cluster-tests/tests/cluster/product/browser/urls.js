@@ -21,7 +21,7 @@ module.exports = async ({ browser, sees, told }, { admin, token }) => {
   assert.doesNotMatch(await page.locator("main").innerText(), /HOST/);
 
   await page.goto(`http://${admin}/#/streams/live%2Fa`);
-  for (const text of ["rtmp://tv.example.com:", "rtmps://in.example.com:443/live", "srt://udp.example.com:9000?streamid=live/a"]) {
+  for (const text of ["rtmp://tv.example.com:", "rtmps://in.example.com:443/live", "srt://udp.example.com:9000?streamid=publish:live/a?key=SRT_KEY&passphrase="]) {
     await sees(page, text);
   }
   assert.deepEqual(faults, []);

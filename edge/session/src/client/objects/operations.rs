@@ -108,9 +108,12 @@ impl State {
             }
             Operation::Append { slot, item, max } => {
                 let allowed = allow(Verb::Append, Some(slot.as_str()), None)?;
-                session::room::check_share(&item, allowed.keep, allowed.item_bytes)
+                // A short length or a large item would remove the items of others.
+                let keep =
+                    (!allowed.is_writer).then(|| allowed.keep.unwrap_or(session::room::LENGTH_MAX));
+                session::room::check_share(&item, keep, allowed.item_bytes)
                     .map_err(|why| (Code::BadRequest, why))?;
-                let max = allowed.keep.unwrap_or(max);
+                let max = keep.unwrap_or(max);
                 Action::Append { slot, item, max }
             }
             // The right to append must not include the lines of others.

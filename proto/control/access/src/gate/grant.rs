@@ -218,7 +218,10 @@ impl Grant<Connect> {
             .or(by_default)
             .is_some_and(covers)
         {
-            true => Ok(Allowed::default()),
+            true => Ok(Allowed {
+                is_writer: true,
+                ..Allowed::default()
+            }),
             false => rights.decide(wanted),
         }
     }

@@ -75,20 +75,15 @@ impl Gate {
         closed.take(most).collect()
     }
 
-    /// The applications that `access.needs_script` names and that have no script. Empty until an origin has reported the scripts.
+    /// The applications that have had a script, and have none now. Empty until an origin has reported the scripts.
     #[must_use]
     pub fn missing_scripts(&self) -> Vec<String> {
         let Some(scripts) = &self.scripts else {
             return Vec::new();
         };
-        let is_missing =
-            |app: &&String| *app != "*" && !scripts.contains(*app) && !self.deployed.contains(*app);
-        self.policy
-            .needs_script
-            .iter()
-            .filter(is_missing)
-            .cloned()
-            .collect()
+        let missing = self.scripted.difference(scripts);
+        let missing = missing.filter(|app| !self.deployed.contains(*app));
+        missing.cloned().collect()
     }
 
     pub(super) fn note_refused(&mut self, asked: &Asked, now: Now) {

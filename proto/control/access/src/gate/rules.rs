@@ -91,7 +91,11 @@ impl Gate {
         let policy = &*self.policy;
         // A publisher on an open server may still have a key in place of a name.
         if verb == Verb::Play && policy.is_open(verb) {
-            return Ok(open(stream));
+            return if self.is_open_to_play(stream) {
+                Ok(open(stream))
+            } else {
+                self.by_key(caller, stream, now)
+            };
         }
         let (mut client, path) = (self.client(caller, now), stream.path());
         let name = self.find(path.rsplit('/').next().unwrap_or_default(), now);
@@ -164,13 +168,16 @@ impl Gate {
         let mut client = self.client(caller, now);
         client.user = user.as_ref().map(|(user, _)| user.as_str()).or(client.user);
         let folders = |verb| policy.folders(verb, (at.app.as_str(), at.instance.as_str()), &client);
-        let not_introduced = policy.governs(Verb::Peer).then(|| {
-            let path = match at.instance == InstanceName::default_instance() {
-                true => at.app.to_string(),
-                false => at.to_string(),
-            };
+        let path = if at.instance == InstanceName::default_instance() {
+            at.app.to_string()
+        } else {
+            at.to_string()
+        };
+        let not_introduced = if policy.governs(Verb::Peer) {
             policy.decide(Verb::Peer, &path, &client).err()
-        });
+        } else {
+            self.lacks_key_to_peer(at, &path, &client)
+        };
         let ends = client.issued.iter().map(|it| it.until);
         let ends = ends
             .chain(client.tokens.iter().map(|it| it.until))
@@ -179,10 +186,12 @@ impl Gate {
         Ok(Terms {
             basis: Basis::Rules,
             until: next_end.map(|end| uptime_at(end, now)),
-            read: folders(Verb::Read).or_else(|| self.unruled_folders()),
+            read: folders(Verb::Read)
+                .or_else(|| self.unruled_folders())
+                .or_else(|| self.readable_by_key(at, &client)),
             write: folders(Verb::Write),
             operations: Rights::of(policy, at.app.as_str(), at.instance.as_str(), &client),
-            not_introduced: not_introduced.flatten(),
+            not_introduced,
             user,
             ..Terms::default()
         })
@@ -215,7 +224,7 @@ impl Gate {
     }
 
     /// What the rules know of a caller.
-    fn client<'a>(&self, caller: &'a Caller, now: Now) -> Client<'a> {
+    pub(super) fn client<'a>(&self, caller: &'a Caller, now: Now) -> Client<'a> {
         let keys = caller.keys.iter().map(String::as_str);
         let user = caller.user.as_ref().filter(|(user, password)| {
             let mut passwords = self.policy.passwords(user);
@@ -289,14 +298,8 @@ impl Gate {
                     u32::from(has_password) + u32::from(connecting.has_developer_key.is_some());
                 others + if self.has_connection_keys() { keys } else { 0 }
             }
-            Wanted::Publish(_) | Wanted::Play(_)
-                if asked
-                    .wanted
-                    .media()
-                    .is_some_and(|(verb, _)| self.policy.is_open(verb)) =>
-            {
-                0
-            }
+            Wanted::Publish(_) if self.policy.is_open(Verb::Publish) => 0,
+            Wanted::Play(stream) if self.is_open_to_play(stream) => 0,
             // The name may be a key.
             Wanted::Publish(_) => keys.max(1),
             Wanted::Play(_) if self.has_webhook(&asked.wanted) => {

@@ -1,6 +1,7 @@
 //! The gate on a virtual clock. `fuzzing::gate` compares it with a model, in any order of events.
 
 mod channels;
+mod closed_paths;
 mod closure;
 mod lockouts;
 mod members;
@@ -281,11 +282,10 @@ fn the_objects_of_a_connection_end_with_its_key() {
 }
 
 #[test]
-fn an_application_that_needs_a_script_refuses_everybody_until_it_has_one() {
-    let mut gate = running(Policy {
-        needs_script: vec!["chat".to_owned(), "shop".to_owned()],
-        ..Policy::default()
-    });
+fn an_application_that_has_had_a_script_refuses_everybody_while_it_is_missing() {
+    let mut gate = running(Policy::default());
+    gate.set_scripted("chat", true);
+    gate.set_scripted("shop", true);
     assert_eq!(gate.missing_scripts(), ["shop"]);
     for (path, expected) in [
         ("chat/a", "script"),

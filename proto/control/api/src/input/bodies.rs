@@ -8,7 +8,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::Value;
 
-use super::{Choice, Number, OwnSecret, Seconds, Text, Texts, Verbs};
+use super::{Choice, Number, OwnSecret, Seconds, SecretText, Text, Texts, Verbs};
 use crate::word::words;
 use settings::channel::line;
 
@@ -117,6 +117,14 @@ pub struct Rotation {
     /// Seconds for which the old one is valid, too.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub grace: Option<u32>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[cfg_attr(test, schemars(extend("example" = {"secrets": ["7.k3mqv8"]})))]
+pub struct Revocations {
+    /// Tickets, and the keys of previews.
+    pub secrets: Vec<SecretText>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -3,6 +3,7 @@
 use std::ops::Not;
 
 use audience::limits::HISTORY_SECONDS;
+use recording::sessions::TicketTerms;
 use serde::{Deserialize, Serialize};
 
 use super::{Choice, Number, Text};
@@ -163,6 +164,26 @@ pub struct PartQuery {
     /// Leave out the segments from this time on.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to_ms: Option<Number<0, { u64::MAX }>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct TicketQuery {
+    /// The ID of the only broadcast that the ticket opens. Without an ID, the ticket opens all broadcasts of the stream.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub broadcast: Option<Number<0, { u64::MAX }>>,
+    /// How long the ticket is valid.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(test, schemars(extend("default" = TicketTerms::SECONDS_DEFAULT)))]
+    pub seconds: Option<Number<1, { TicketTerms::SECONDS_MAX }>>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub struct PathQuery {
+    /// The path as the keys have named it. Leave it out for keys that cover everything.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub on: Option<Text>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -5,7 +5,9 @@ use std::net::IpAddr;
 use model::Secret;
 
 use super::{invalid, stream, text};
-use crate::input::{self, KickTarget, OwnSecret, Rotation, SecretText, Text};
+use crate::input::{
+    self, KickTarget, OwnSecret, PathQuery, Revocations, Rotation, SecretText, Text,
+};
 use crate::{ClientId, Error, KeyChange, NewKey, Request, Whom};
 
 /// Bytes of a secret that an operator brings.
@@ -78,6 +80,16 @@ pub(crate) fn rotate(name: String, rotation: Rotation) -> Result<Request, Error>
 
 pub(crate) fn revoke(name: String) -> Result<Request, Error> {
     Ok(Request::ChangeKey(KeyChange::Revoke(changeable(name)?)))
+}
+
+pub(crate) fn open(query: PathQuery) -> Request {
+    Request::OpenPath(text(query.on))
+}
+
+pub(crate) fn revoke_temporary(body: &Revocations) -> Request {
+    let secrets = body.secrets.iter();
+    let hashes = secrets.map(|SecretText(secret)| access::issued::hash(secret.expose()));
+    Request::RevokeTemporary(hashes.collect())
 }
 
 fn changeable(name: String) -> Result<String, Error> {

@@ -7,6 +7,18 @@ use serde::{Deserialize, Serialize};
 #[serde(default)]
 pub struct Keys {
     pub keys: Vec<Key>,
+    /// The paths that keys have closed to clients without a key.
+    pub closed: Vec<ClosedPath>,
+}
+
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct ClosedPath {
+    /// Null for all streams and objects.
+    pub on: Option<String>,
+    /// The actions that need a key.
+    pub may: Vec<String>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -32,6 +44,33 @@ pub struct IssuedKey {
     pub name: String,
     /// The secret, which is not shown again.
     pub key: String,
+}
+
+/// What an SRT encoder uses instead of a key, because SRT sends its stream ID in clear.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct SrtKey {
+    /// Takes the place of the key in the stream ID, and works only with the passphrase.
+    pub key: String,
+    pub passphrase: String,
+}
+
+impl SrtKey {
+    /// See [`access::srt::Credentials::of`].
+    #[must_use]
+    pub fn of(key: &str) -> Option<Self> {
+        let access::srt::Credentials { key, passphrase } = access::srt::Credentials::of(key)?;
+        let passphrase = passphrase.expose().to_owned();
+        Some(Self { key, passphrase })
+    }
+
+    /// The URL for publishing at a server. `before_key` is the stream ID up to the key, such as `live/` or `live/a?key=`.
+    #[must_use]
+    pub fn url(&self, server: &str, before_key: &str) -> String {
+        let Self { key, passphrase } = self;
+        format!("{server}?streamid=publish:{before_key}{key}&passphrase={passphrase}")
+    }
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -283,6 +283,8 @@ routes! {
         => |_| Ok(Request::Keys);
 
     /// Issue a key
+    ///
+    /// A key for `play`, `read` or `peer` closes its path to clients without a key, unless an access rule lists that action.
     POST "/keys" IssueKey { body(NewKey) } -> response::IssuedKey
         => |it| keys::issue(it.body);
 
@@ -293,6 +295,12 @@ routes! {
     /// Replace the secret of a key
     POST "/keys/{name}/rotate" RotateKey { path(name: String) body(Rotation) } -> response::IssuedKey
         => |it| keys::rotate(it.name, it.body);
+
+    /// Open a path that keys have closed
+    ///
+    /// A path stays closed when its keys expire or are revoked. `GET /keys` lists the closed paths.
+    DELETE "/closed-paths" OpenPath { query(PathQuery) } -> Done
+        => |it| Ok(keys::open(it.query));
 
     // Recordings.
 
@@ -388,10 +396,16 @@ routes! {
 
     /// Issue a ticket for playing and downloading a recording
     ///
-    /// With `?admin_ticket=TICKET`, every edge serves this recording over HTTP whatever the access rules say, including hidden broadcasts.
-    /// The ticket ends when the admin token is replaced.
-    POST "/tickets" IssueTicket { query(StreamQuery) body(NoFields) } -> response::Ticket
-        => |it| Ok(Request::Ticket(it.query.key()?));
+    /// With `?admin_ticket=TICKET`, every edge serves the broadcast or the recording over HTTP, even if it is protected or hidden.
+    /// A download that has begun outlasts the ticket. The ticket ends early when the admin token is replaced.
+    POST "/tickets" IssueTicket { query((StreamQuery, TicketQuery)) body(NoFields) } -> response::Ticket
+        => |it| recordings::ticket(&it.query);
+
+    /// Revoke tickets and previews
+    ///
+    /// Unknown secrets are ignored.
+    POST "/revocations" RevokeTemporary { body(Revocations) } -> Done
+        => |it| Ok(keys::revoke_temporary(&it.body));
 
     /// The segments of a recording, for an export
     ///
@@ -446,6 +460,12 @@ routes! {
     /// A second rollback undoes the first.
     POST "/apps/{name}/rollback" RollBackApplication { path(name: String) body(NoFields) } -> response::Deployment
         => |it| Ok(Request::Deploy { app: it.name, files: None });
+
+    /// Let an application admit clients without a script
+    ///
+    /// An application that has had a script refuses clients while that script is missing. 409 if an origin still has the script.
+    POST "/apps/{name}/forget" ForgetScript { path(name: String) body(NoFields) } -> Done
+        => |it| Ok(Request::ForgetScript(it.name));
 
     // Jobs.
 

@@ -95,6 +95,13 @@ fn values_that_cannot_work_are_refused() {
         ("", &"x".repeat(513), "512 bytes"),
         ("streamid=a", "b", "the key is the stream ID"),
         ("mode=listener", "b", "only for a caller"),
+        ("mode=listener", "", "anybody could publish"),
+        ("mode=caller&mode=listener&tlpktdrop=0", "", "anybody"),
+        (
+            "mode=listener&passphrase=0123456789&enforced_encryption=0",
+            "",
+            "anybody",
+        ),
     ] {
         let why = endpoint(query, key).check_options().unwrap_err();
         assert!(why.contains(expected), "{query}: {why}");

@@ -210,6 +210,26 @@ fn rules_that_do_not_fit_into_the_row_still_belong_to_the_channel() {
 }
 
 #[test]
+fn a_revocation_of_previews_spares_other_previews_and_share_links() {
+    let tables = Tables::default();
+    let mut draft = Draft::new(&tables);
+    for (id, secret, is_preview) in [("a/1", 1, true), ("a/2", 2, true), ("a/3", 3, false)] {
+        let hash = SecretHash([secret; 32]);
+        let link = Link {
+            hash,
+            is_preview,
+            ..Link::default()
+        };
+        draft.put(id, Some(&link));
+    }
+    link::revoke_previews(&mut draft, &[[1; 32], [3; 32]]);
+    assert_eq!(
+        Vec::from_iter(draft.peek().keys::<Link>("")),
+        ["a/2", "a/3"]
+    );
+}
+
+#[test]
 fn links_are_refused_at_their_limit_and_previews_replace_the_oldest() {
     let mut log = Log::migrated();
     log.create("a", true);

@@ -192,11 +192,16 @@ fn sessions_of_two_logs_with_one_epoch_are_changed_apart() {
 #[test]
 fn a_ticket_ends_after_its_time_or_after_many_others() {
     let mut tickets = Tickets::default();
-    tickets.add([0; 32], &[], NOW);
-    let end = NOW + Tickets::VALID_MS;
+    let end = NOW + 60_000;
+    tickets.add([0; 32], &[], NOW..end);
+    assert_eq!(
+        tickets.clone().without(&[[0; 32]]),
+        Some(Tickets::default())
+    );
+    assert_eq!(tickets.clone().without(&[[1; 32]]), None);
     assert!(tickets.allows(&[0; 32], &[], end - 1));
     assert!(!tickets.allows(&[0; 32], &[], end) && !tickets.allows(&[1; 32], &[], NOW));
-    (1..=64).for_each(|it| tickets.add([it; 32], &[], NOW));
+    (1..=64).for_each(|it| tickets.add([it; 32], &[], NOW..end));
     assert!(!tickets.allows(&[0; 32], &[], NOW) && tickets.allows(&[1; 32], &[], NOW));
     assert_eq!(Tickets::decode(&tickets.encode()), Some(tickets));
 }
@@ -263,7 +268,7 @@ proptest! {
 fn a_ticket_needs_its_admin_token_unless_an_earlier_release_has_stored_it() {
     let (old, new) = ([1; 32], [2; 32]);
     let mut tickets = Tickets::default();
-    tickets.add([7; 32], &old, NOW);
+    tickets.add([7; 32], &old, NOW..NOW + 1);
     let row = tickets.encode();
     let allows =
         |row: &[u8], tokens: &[&[u8]]| Tickets::decode(row).unwrap().allows(&[7; 32], tokens, NOW);

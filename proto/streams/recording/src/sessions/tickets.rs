@@ -1,10 +1,14 @@
-//! Tickets, with which operators play and download one stream's recording at the edges.
+//! Tickets, with which operators play and download one broadcast, or one stream's whole recording, at the edges.
 //!
 //! A browser cannot add a header to the requests of a video or a download. So the admin token, which must stay out of URLs,
-//! is exchanged for a ticket that allows much less and expires. A ticket ends early when its admin token is replaced.
+//! is exchanged for a ticket that allows much less and expires. A ticket ends early when it is revoked, and when its
+//! admin token is replaced.
+
+use std::ops::Range;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use ledger::tables::Schema;
+use model::Epoch;
 
 /// Valid tickets of one stream. A further one replaces the oldest.
 const TICKETS_MAX: usize = 64;
@@ -24,22 +28,66 @@ struct Ticket {
 /// The issuer of a ticket from a node without an admin token, or of release 0.4.0.
 const NO_ISSUER: [u8; 32] = [0; 32];
 
+/// What a new ticket opens, and for how long.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct TicketTerms {
+    /// The ID of a broadcast; `None` for the whole recording.
+    pub broadcast: Option<Epoch>,
+    /// The time in which requests may begin.
+    pub seconds: u64,
+}
+
+impl TicketTerms {
+    /// Enough to begin a download.
+    pub const SECONDS_DEFAULT: u64 = 300;
+
+    /// A player requests segments for as long as it plays.
+    pub const SECONDS_MAX: u64 = 6 * 3_600;
+
+    /// The text of a ticket. The stored hash covers the ID, so a holder cannot change it.
+    #[must_use]
+    pub fn ticket(&self, secret: &str) -> String {
+        match self.broadcast {
+            Some(Epoch(id)) => format!("{id}.{secret}"),
+            None => secret.to_owned(),
+        }
+    }
+
+    /// The end of a ticket that is issued at `now_ms`.
+    #[must_use]
+    pub const fn end_ms(&self, now_ms: u64) -> u64 {
+        now_ms.saturating_add(self.seconds.saturating_mul(1_000))
+    }
+}
+
 impl Tickets {
     /// The parameter of a URL that has a ticket.
     pub const PARAMETER: &str = "admin_ticket";
 
-    /// How long a ticket is valid: a player requests ranges for as long as it plays.
-    pub const VALID_MS: u64 = 6 * 3_600_000;
+    /// The only broadcast that a valid ticket opens; `None` if it opens the whole recording.
+    #[must_use]
+    pub fn broadcast_of(ticket: &str) -> Option<Epoch> {
+        ticket.split_once('.')?.0.parse().ok().map(Epoch)
+    }
 
-    /// Adds the hash of a ticket that is issued at `now_ms`. `issuer` is the fingerprint of the admin token, or empty.
-    pub fn add(&mut self, hash: [u8; 32], issuer: &[u8], now_ms: u64) {
-        self.0.retain(|it| now_ms < it.until_ms && it.hash != hash);
+    /// Adds the hash of a ticket that is valid from now on. `issuer` is the fingerprint of the admin token, or empty.
+    pub fn add(&mut self, hash: [u8; 32], issuer: &[u8], valid_ms: Range<u64>) {
+        self.0
+            .retain(|known| valid_ms.start < known.until_ms && known.hash != hash);
         self.0.push(Ticket {
             hash,
-            until_ms: now_ms.saturating_add(Self::VALID_MS),
+            until_ms: valid_ms.end,
             issuer: issuer.try_into().unwrap_or(NO_ISSUER),
         });
         self.0.drain(..self.0.len().saturating_sub(TICKETS_MAX));
+    }
+
+    /// The other tickets; `None` if no ticket has one of these hashes.
+    #[must_use]
+    pub fn without(mut self, hashes: &[[u8; 32]]) -> Option<Self> {
+        let before = self.0.len();
+        self.0.retain(|ticket| !hashes.contains(&ticket.hash));
+        (self.0.len() < before).then_some(self)
     }
 
     /// Whether the ticket with this hash is valid. `tokens` are the fingerprints of the admin tokens that are known to be in
