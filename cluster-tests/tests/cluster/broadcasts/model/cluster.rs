@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::dice::Dice;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::numbered::{Encoder, FrameId, RATE, describe, frames_in};
+use selvage_cluster_tests::lab::numbered::{Encoder, FrameId, Manual, RATE, describe, frames_in};
 use selvage_cluster_tests::lab::{Api, PLAYER, SOON, until, until_costly, until_ok};
 use serde_json::{Value, json};
 
@@ -186,6 +186,13 @@ impl World {
             &api,
             &format!(r#"POST /channels/{lobby}/fallback {{"stream":"live/choir","always":true}}"#),
         );
+        // A fallback follows an encoder that has failed.
+        let mut lost = Manual::publish(self.nodes.edges[0].addr, lobby);
+        until_costly("the fallback is ready", SOON, || {
+            lost.send(0, 0..RATE);
+            let state = api.ask(&format!("GET /channels/{lobby}")).1["fallback"]["jobs"][0]["state"].take();
+            (state == "idle").then_some(())
+        });
         let pull = json!({"kind": "pull", "streams": format!("live/{}", Source::Pull.name()), "url": self.url(Source::Channel)});
         must(&api, &format!("POST /jobs {pull}"));
     }
