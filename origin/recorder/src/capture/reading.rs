@@ -145,9 +145,11 @@ impl Reader {
                 }
                 return;
             }
-            match streams.is_empty() {
-                true => std::thread::park(),
-                false => std::thread::park_timeout(READ_EVERY),
+            self.hub.release_credit(node::clock::now());
+            if streams.is_empty() && !has_waited {
+                std::thread::park();
+            } else {
+                std::thread::park_timeout(READ_EVERY);
             }
         }
     }
@@ -161,6 +163,11 @@ impl Reader {
         let mut turn = Turn::More;
         let mut is_over = false;
         while turn == Turn::More {
+            // The frames of a fast publisher may never run out.
+            if !self.storing.has_room() && !self.shared.is_over() {
+                self.shared.ready.lock().ids.push(id);
+                return false;
+            }
             let mut heard = Heard::default();
             turn = self.hub.read(&recorded.stream, by, QUANTUM, &mut heard);
             for item in heard.0 {

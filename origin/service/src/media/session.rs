@@ -418,7 +418,8 @@ impl Session {
                 counters.frames_in.add(taken.frames);
                 counters.frames_ignored.add(taken.duplicates);
                 if let Some(bytes) = publication.owed.take_due() {
-                    self.send(to_edge::Body::Credit(v1::Credit::of(id, bytes)));
+                    let (stream, now) = (&publication.stream, node::clock::now());
+                    self.hub.return_credit(stream, by, bytes, now);
                 }
             }
             Err(_) => {

@@ -4,6 +4,7 @@
 //! and then the stream; frames and credit lock the stream alone. No lock is held across an await. A
 //! stream may call an [`Output`], never the reverse.
 
+mod credit;
 mod links;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,6 +35,8 @@ pub struct Hub {
     grace: Duration,
     streams: Mutex<Streams>,
     links: Links,
+    /// The streams whose publishers wait for the recorder. Never locked together with another lock.
+    slowed: Mutex<BTreeMap<StreamKey, Arc<SharedStream>>>,
     /// Memory of all backlogs.
     bytes: AtomicUsize,
     /// Streams that are published, or in their grace period.
@@ -106,6 +109,7 @@ impl Hub {
             limits,
             grace,
             streams: Mutex::default(),
+            slowed: Mutex::default(),
             bytes: AtomicUsize::new(0),
             published: AtomicUsize::new(0),
             freed: Signal::default(),

@@ -18,6 +18,7 @@
 //! have read it to the end. So a name can be published again at once without the loss of the last
 //! frames.
 
+mod backpressure;
 mod demand;
 mod incarnation;
 mod output;
@@ -37,6 +38,7 @@ use model::trace::Passing;
 use model::{EdgeId, EdgeLife, Epoch, Position};
 use segment::Ending;
 
+use backpressure::Speed;
 use incarnation::Incarnation;
 use subscriber::{Announced, Reading, Subscriber};
 
@@ -59,6 +61,9 @@ struct Holder {
     state: HolderState,
     /// The last demand that was sent to the publisher's edge.
     demand: Option<Demand>,
+    /// Bytes of credit that the publisher has used, and has not got back.
+    withheld: u64,
+    speed: Option<Speed>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -133,6 +138,8 @@ impl Stream {
                 last.replay_end = claimed.next;
                 last.awaited_before = last.awaited_before.max(claimed.next);
                 holder.demand = None;
+                // The grant has the whole credit.
+                holder.withheld = 0;
                 let next = last.next();
                 self.expect_replay();
                 return Ok(Grant {
@@ -268,14 +275,11 @@ impl Stream {
         if !self.is_held_by(by) {
             return Err(NotHolder);
         }
+        self.protect_unread();
         let serial = self.serial_behind().saturating_sub(1);
         let Some(incarnation) = self.incarnations.back_mut() else {
             return Err(NotHolder);
         };
-        let (epoch, subscribers) = (incarnation.epoch, self.subscribers.values());
-        let needed = subscribers.filter_map(|it| it.needs(serial)).min();
-        let held = needed.map(|seq| Position { epoch, seq });
-        incarnation.backlog.hold(held);
         let taken = incarnation.append(frames, ingest_micros, &mut self.ending);
         let next = incarnation.next();
         self.taken.0 += taken.frames;
@@ -494,6 +498,8 @@ impl Stream {
             epoch: claimed.epoch,
             state: HolderState::Live,
             demand: None,
+            withheld: 0,
+            speed: None,
         });
         while self.incarnations.len() > INCARNATIONS_MAX {
             self.incarnations.pop_front();

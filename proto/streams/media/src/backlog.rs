@@ -49,6 +49,8 @@ pub struct Backlog {
     is_multitrack: bool,
     /// Frames from this one on do not grow old.
     held: Option<Position>,
+    /// See [`Self::pin`].
+    pinned: Option<u64>,
     /// See [`Self::release`].
     released: Option<Position>,
     /// See [`Self::boundary`].
@@ -113,6 +115,7 @@ impl Backlog {
             concluded: false,
             video: Video::default(),
             held: None,
+            pinned: None,
             released: None,
             boundary: None,
             is_multitrack: false,
@@ -141,6 +144,7 @@ impl Backlog {
             concluded: self.concluded,
             video: self.video.clone(),
             held: None,
+            pinned: None,
             released: None,
             boundary: self.boundary,
             is_multitrack: self.is_multitrack,
@@ -165,6 +169,18 @@ impl Backlog {
     /// at once, if a file is sent faster than it plays. The limits of bytes and frames still apply.
     pub const fn hold(&mut self, next: Option<Position>) {
         self.held = next;
+    }
+
+    /// Keeps the [held](Self::hold) frames from this number on even above the limits, by up to [`OVERDRAFT_BYTES`](crate::limits::OVERDRAFT_BYTES).
+    /// The owner must slow the sender down while the backlog [is over its limits](Self::is_over).
+    pub const fn pin(&mut self, seq: Option<u64>) {
+        self.pinned = seq;
+    }
+
+    /// Milliseconds of media since the run began. A gap counts as at most 2 s.
+    #[must_use]
+    pub const fn elapsed_ms(&self) -> u64 {
+        self.clock.without_gaps()
     }
 
     /// Lets the next push drop the frames earlier than `before`, even if they are younger than [`Limits::time_ms`]. The join

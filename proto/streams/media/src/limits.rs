@@ -73,6 +73,10 @@ impl Default for Limits {
     }
 }
 
+/// Bytes by which [pinned](crate::Backlog::pin) frames may exceed [`Limits::bytes`]. They cover the frames that are in flight when a
+/// publisher is slowed down, and those that it sends at its end.
+pub const OVERDRAFT_BYTES: usize = 32 << 20;
+
 /// Bytes of one frame's payload, at most: the largest message that an edge accepts from a publisher.
 pub const FRAME_PAYLOAD_MAX: usize = 8 << 20;
 

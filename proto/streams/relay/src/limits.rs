@@ -6,6 +6,9 @@ use std::time::Duration;
 /// read: TCP then slows the encoder.
 pub const UNSENT_MAX: u64 = 4 * 1024 * 1024;
 
+/// The same limit in frames. The replay keeps four times as many, so one more read of small frames cannot push out unsent ones.
+pub const UNSENT_FRAMES_MAX: u64 = media::Limits::DEFAULT.frames as u64 / 4;
+
 /// Bytes beyond its credit that a publish may send when it ends: [`UNSENT_MAX`] and the frame that crossed that limit.
 pub const FINAL_CREDIT: u64 = UNSENT_MAX + media::limits::FRAME_PAYLOAD_MAX as u64;
 

@@ -163,6 +163,13 @@ impl Links {
         }
     }
 
+    /// Returns credit to the edge of a publication.
+    pub(super) fn notify_credit(&self, by: OnLink, bytes: u64) {
+        if let Some(outbox) = self.outboxes.lock().get(&by.link) {
+            outbox.push(Body::Credit(v1::Credit::of(by.id, bytes)));
+        }
+    }
+
     /// Notifies the edge of a publication what this origin needs of it.
     pub(super) fn notify_demand(&self, by: OnLink, demand: Demand, is_only_origin: bool) {
         if let Some(outbox) = self.outboxes.lock().get(&by.link) {

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 
 use super::*;
 
+mod backpressure;
 mod demand;
 mod keeping;
 mod log;

@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use model::{Class, Position};
 
 use super::{Backlog, Entry};
-use crate::limits::cost;
+use crate::limits::{OVERDRAFT_BYTES, cost};
 
 /// Decides which frames need not be kept. A backlog drops a whole GOP at once, and computes these bounds only once for it.
 struct Expiry {
@@ -39,7 +39,7 @@ impl Backlog {
         let (before, mut expiry) = (self.ring.len(), self.expiry());
         while self.ring.len() > 1
             && let Some(Entry { item, at_ms }) = self.ring.front()
-            && (expiry.includes(item.at.seq, *at_ms) || self.is_over())
+            && (expiry.includes(item.at.seq, *at_ms) || self.must_drop(item.at.seq))
         {
             self.bytes -= cost(&item.frame);
             self.base.note(&item.frame, &self.limits);
@@ -57,9 +57,19 @@ impl Backlog {
         }
     }
 
+    /// Whether the limits leave no room for the oldest frame, which has this number.
+    fn must_drop(&self, seq: u64) -> bool {
+        if self.pinned.is_some_and(|first| seq >= first) {
+            self.bytes > self.limits.bytes.saturating_add(OVERDRAFT_BYTES)
+        } else {
+            self.is_over()
+        }
+    }
+
     /// Whether the backlog exceeds its limits.
     #[inline]
-    fn is_over(&self) -> bool {
+    #[must_use]
+    pub fn is_over(&self) -> bool {
         self.bytes > self.limits.bytes || self.ring.len() > self.limits.frames
     }
 

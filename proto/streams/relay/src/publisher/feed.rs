@@ -14,7 +14,7 @@ use super::uplink::{Grant, Outgoing, Uplink};
 use super::waiting::Waiting;
 use crate::limits::{
     BOUNDARY_WAIT_MS, FINAL_CREDIT, LOCAL_WAIT, RECORDED_BYTES, RECORDED_TIME_MS, REPLAY_BYTES,
-    REPLAY_TIME_MS, UNSENT_MAX, UNWATCHED_WAIT,
+    REPLAY_TIME_MS, UNSENT_FRAMES_MAX, UNSENT_MAX, UNWATCHED_WAIT,
 };
 use crate::link::{LinkId, Parting};
 use crate::publication::Tail;
@@ -572,7 +572,11 @@ impl<U: Uplink> Feed<U> {
     /// Whether more frames may be read. While no origin carries the publish they are: the replay keeps
     /// the newest.
     pub(super) const fn wants_frames(&self) -> bool {
-        self.attached.is_none() || self.unsent < UNSENT_MAX
+        let unsent_frames = match self.cursor.next() {
+            Some(next) => self.next.seq.saturating_sub(next.seq),
+            None => 0,
+        };
+        self.attached.is_none() || (self.unsent < UNSENT_MAX && unsent_frames < UNSENT_FRAMES_MAX)
     }
 
     /// The newest epoch that the log has granted.

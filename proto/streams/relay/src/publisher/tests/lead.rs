@@ -31,3 +31,13 @@ fn an_old_burst_or_a_wall_clock_that_is_set_back_keeps_no_more() {
     assert_eq!(replayed_seconds(|time| time.max(60_000)), 23);
     assert_eq!(replayed_seconds(|time| time % 110_000), 23);
 }
+
+#[test]
+fn a_fast_publisher_of_small_frames_is_stopped_before_the_replay_drops_one() {
+    let (mut publisher, link, _) = accepted();
+    while publisher.wants_frames() {
+        push(&mut publisher, &[Class::Key; 1_000]);
+    }
+    publisher.handle_credit(LinkId(1), 1 << 30);
+    assert_eq!(link.take().len() as u64, publisher.position().seq);
+}
