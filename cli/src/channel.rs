@@ -15,6 +15,7 @@ use api::input::{
 };
 use api::response::{Channel, Done};
 use api::{Route, routes};
+use node::config::{EXPECTED_RETENTION, parse_retention};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use settings::channel::Changes;
@@ -170,7 +171,7 @@ pub(crate) struct Change {
     /// Do not record them.
     #[arg(long, conflicts_with = "record")]
     no_record: bool,
-    /// How long recordings are kept: a time such as 90d (m is minutes), forever, or default for record.max_age. A time is refused
+    /// How long recordings are kept: a time such as 90d or 6months, forever, or default for record.max_age. A time is refused
     /// with record.store.
     #[arg(long, value_name = "TIME", value_parser = keep)]
     keep: Option<Keep>,
@@ -399,15 +400,17 @@ fn name(text: &str) -> Result<ChannelName, &'static str> {
     text.strip_prefix("live/").unwrap_or(text).parse()
 }
 
-fn keep(text: &str) -> Result<Keep, &'static str> {
+fn keep(text: &str) -> Result<Keep, String> {
     match text {
         "forever" => Ok(Keep(Some(0))),
         "default" => Ok(Keep(None)),
-        _ => match time(text).map(seconds) {
+        _ => match parse_retention(text).map(seconds) {
             // The API takes 0 for `forever`, which is the opposite of what was asked for.
-            Ok(0) => Err("to keep no recordings, use --no-record"),
-            Ok(seconds) => Ok(Keep(Some(seconds))),
-            Err(_) => Err("expected a time such as 90d, forever, or default"),
+            Some(0) => Err("to keep no recordings, use --no-record".to_owned()),
+            Some(seconds) => Ok(Keep(Some(seconds))),
+            None => Err(format!(
+                "expected forever, default, or {EXPECTED_RETENTION}"
+            )),
         },
     }
 }

@@ -248,7 +248,7 @@ export function duration(seconds) {
 
 /** @param {number} seconds In the largest unit that divides them: "7 days". */
 export function span(seconds) {
-  const units = Object.entries({ year: 365 * 86400, day: 86400, hour: 3600, minute: 60 });
+  const units = Object.entries({ year: 365 * 86400, month: 2630016, day: 86400, hour: 3600, minute: 60 });
   const [unit, size] = units.find(([, size]) => seconds % size === 0) ?? ["second", 1];
   return count(seconds / size, unit);
 }

@@ -73,6 +73,7 @@ pub use path::{is_nameable, nameable, parse_path, path, secret_file};
 pub use schema::{Holds, settings};
 use schema::{Schema, Shape};
 pub use source::{Origin, Sources};
+pub use units::{EXPECTED_RETENTION, format_retention, parse_retention, retention};
 pub use units::{bytes, duration, duration_option, format_bytes, format_duration};
 pub use units::{parse_bytes, parse_duration, parsed};
 

@@ -197,7 +197,7 @@ fn recording(it: &Channel) -> String {
         seconds if seconds % 86_400 == 0 => format!("for {}d", seconds / 86_400),
         seconds => format!(
             "for {}",
-            node::config::format_duration(Duration::from_secs(seconds))
+            node::config::format_retention(Duration::from_secs(seconds))
         ),
     };
     let state = if it.summary.record { "on" } else { "off" };

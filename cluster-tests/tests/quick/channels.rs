@@ -44,6 +44,8 @@ fn a_channel_that_plays_its_fallback_is_not_shown_as_live() {
     let url = server.url(labelled(&created, "Stream key"));
     let refused = server.cli("channel set choir --keep 0s");
     assert!(refused.stderr.contains("--no-record"), "{}", refused.stderr);
+    let refused = server.cli("channel set choir --keep 6m").stderr;
+    assert!(refused.contains("6min or 6months"), "{refused}");
     tell("fallback set choir --duration 1h");
     let until_state = |source: &str, state: &str| {
         let is_meant = |it: &Value| it["channels"][0]["source"] == source;

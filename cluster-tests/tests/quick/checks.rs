@@ -173,7 +173,7 @@ fn check_tries_what_the_configuration_names() {
             64,
             "events.secret_file: it is empty",
         ),
-        ("record.max_age = '3m'", 0, "three months are 90d"),
+        ("record.max_age = '3m'", 64, "write 6min or 6months"),
         (&in_use, 0, "which is in use"),
         ("record.files.folder = 'new/films'", 0, ""),
     ] {

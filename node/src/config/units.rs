@@ -21,6 +21,32 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
     Some(Duration::from_micros(micros.try_into().ok()?))
 }
 
+/// What [`parse_retention`] expects.
+pub const EXPECTED_RETENTION: &str =
+    "a duration such as 12h or 90d; m could mean minutes or months, so write 6min or 6months";
+
+/// As [`parse_duration`], for a time after which data is deleted. Refuses the unit `m`: an operator who means months would lose the
+/// data within minutes.
+pub fn parse_retention(text: &str) -> Option<Duration> {
+    let mut units = text.split(|letter: char| !letter.is_alphabetic());
+    parse_duration(text).filter(|_| units.all(|unit| unit != "m"))
+}
+
+/// Writes a duration so that [`parse_retention`] reads the same one.
+pub fn format_retention(duration: Duration) -> String {
+    const MONTH_SECONDS: u64 = 2_630_016;
+    let months = duration.as_secs() / MONTH_SECONDS;
+    if months > 0 && duration == Duration::from_secs(months * MONTH_SECONDS) {
+        return format!("{months}months");
+    }
+    let text = format_duration(duration);
+    if text.ends_with('m') {
+        text + "in"
+    } else {
+        text
+    }
+}
+
 /// Writes a duration so that [`parse_duration`] reads the same one.
 pub fn format_duration(duration: Duration) -> String {
     let micros = duration.as_micros();
@@ -87,6 +113,29 @@ pub mod duration {
             expected: super::EXPECTED_DURATION,
             parse: super::parse_duration,
         })
+    }
+}
+
+/// `#[serde(with = "node::config::retention")]` for a `Duration` after which data is deleted. See [`parse_retention`].
+pub mod retention {
+    use std::time::Duration;
+
+    use serde::{Deserializer, Serialize, Serializer};
+
+    /// Writes `5min`.
+    ///
+    /// # Errors
+    /// Those of the serializer.
+    pub fn serialize<S: Serializer>(duration: &Duration, to: S) -> Result<S::Ok, S::Error> {
+        super::format_retention(*duration).serialize(to)
+    }
+
+    /// Reads `5min`.
+    ///
+    /// # Errors
+    /// Anything that is no duration, or has the unit `m`.
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Duration, D::Error> {
+        super::parsed(from, super::EXPECTED_RETENTION, super::parse_retention)
     }
 }
 

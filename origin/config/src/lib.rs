@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 pub use self::apps::{Apps, Takeover};
 pub use self::events::Events;
 pub use self::fms_admin::FmsAdmin;
-pub use self::record::{Files, Record, RuleFiles, RuleSettings, Time, Vod};
+pub use self::record::{Files, Record, Retention, RuleFiles, RuleSettings, Time, Vod};
 pub use self::record::{Rules, parse_store};
 use crate::limits::Limits;
 
@@ -274,7 +274,6 @@ impl Config {
         let ineffective = all.into_iter().filter(|(_, is_so, _)| *is_so);
         ineffective
             .map(|(key, _, why)| format!("{key} has no effect {why}"))
-            .chain(self.record.warnings())
             .chain(admin.warnings())
             .collect()
     }

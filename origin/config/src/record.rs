@@ -14,8 +14,7 @@ use serde::{Deserialize, Serialize};
 #[serde(default, deny_unknown_fields)]
 pub struct Record {
     /// Whether a stream is recorded if its publisher asks for that, with the publish type `record` or `append`. `record` replaces the
-    /// stream's recording, except on a channel. `append` continues it, and `appendWithGap` keeps the length of the pause. If the
-    /// recorder falls 16 MiB behind a fast publisher, frames are lost; use `selvage record import` for large files.
+    /// stream's recording, except on a channel. `append` continues it, and `appendWithGap` keeps the length of the pause.
     pub on_request: bool,
     /// Streams that are always recorded. A channel has a setting of its own, and this list only decides how a new channel begins.
     pub streams: Vec<String>,
@@ -45,7 +44,7 @@ pub struct Record {
     pub repair_after: Duration,
     /// How long deleted and replaced segments stay in the [trash](docs/storage.md#the-trash). `0s` removes them at once. A folder's
     /// trash is emptied earlier when less than twice `record.keep_free` is free.
-    #[serde(with = "node::config::duration")]
+    #[serde(with = "node::config::retention")]
     pub keep_trash: Duration,
     /// The bytes per second at which an origin reads its segments again to
     /// [verify](docs/storage.md#recordings-are-missing-or-damaged) them. `0` turns this off. The default reads a terabyte in 35
@@ -59,13 +58,12 @@ pub struct Record {
     /// The space that must stay free on the disk. With less, nothing is recorded.
     #[serde(with = "node::config::bytes")]
     pub keep_free: u64,
-    /// The age at which recording segments are removed, such as `90d` (`m` is minutes). `0s` keeps them forever. A segment must be
-    /// that old both by its name and by its file's modification time, so a wrong clock at an edge removes nothing early.
-    #[serde(with = "node::config::duration")]
+    /// The age at which recording segments are removed, such as `90d`, `6months` or `30min`. `0s` keeps them forever. A segment
+    /// must be that old both by its name and by its file's modification time, so a wrong clock at an edge removes nothing early.
+    #[serde(with = "node::config::retention")]
     pub max_age: Duration,
-    /// The maximum size of all recordings at this origin. Above it, the oldest segments are removed. `0` means no limit. The trash is
-    /// emptied first. This limit also removes segments that `record.rules` or a channel keeps. If no origin has room, the oldest segments
-    /// have fewer copies, and `selvage cluster wait` does not count those copies as missing.
+    /// The maximum size of all recordings at this origin. `0` means no limit. At the limit, the origin records nothing and takes no
+    /// copies, as with a [full disk](docs/storage.md#the-disk-is-full-or-fails). The trash gets only the space that recordings leave.
     #[serde(with = "node::config::bytes")]
     pub max_size: u64,
     /// [Other settings for some streams](docs/recordings.md#record-streams-without-a-channel). The first entry that matches a stream
@@ -107,20 +105,6 @@ impl Record {
     /// One of the patterns is invalid.
     pub fn patterns(&self) -> Result<Vec<Pattern>, Invalid> {
         patterns(&self.streams)
-    }
-
-    /// A sentence for each `max_age` below an hour: `3m` is easily taken for months.
-    pub(super) fn warnings(&self) -> impl Iterator<Item = String> {
-        let of_rules = self
-            .rules
-            .iter()
-            .filter_map(|it| Some(("record.rules.max_age", it.max_age?.0)));
-        let ages = of_rules.chain([("record.max_age", self.max_age)]);
-        let short = ages.filter(|(_, age)| !age.is_zero() && *age < Duration::from_secs(3600));
-        short.map(|(key, age)| {
-            let age = node::config::format_duration(age);
-            format!("{key} is {age}, less than an hour, and older recordings are removed; m is minutes, and three months are 90d")
-        })
     }
 
     /// The [rules](Self::rules) for stored channels that have no setting of their own.
@@ -177,7 +161,7 @@ pub struct RuleSettings {
     /// The streams of this entry, such as `live/cam*`. These streams are always recorded.
     pub streams: Vec<String>,
     /// Replaces `record.max_age` for these streams.
-    pub max_age: Option<Time>,
+    pub max_age: Option<Retention>,
     /// The files that origins make from the recordings of an entry's streams.
     pub files: RuleFiles,
 }
@@ -200,6 +184,11 @@ pub struct RuleFiles {
 #[serde(transparent)]
 pub struct Time(#[serde(with = "node::config::duration")] pub Duration);
 
+/// A time after which recordings are removed, and which may be absent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Retention(#[serde(with = "node::config::retention")] pub Duration);
+
 impl RuleSettings {
     /// The streams, and the rule for them.
     fn rule(&self, listed: &Rule) -> Result<(Vec<Pattern>, Rule), Invalid> {
@@ -210,7 +199,7 @@ impl RuleSettings {
         let files = self.files.over(&listed.files);
         let rule = Rule {
             is_recorded: true,
-            max_age: self.max_age.map_or(listed.max_age, |Time(age)| age),
+            max_age: self.max_age.map_or(listed.max_age, |Retention(age)| age),
             files: files.map_err(|invalid| invalid.within("files"))?,
         };
         Ok((patterns(&self.streams)?, rule))
@@ -450,6 +439,7 @@ mod tests {
             ("streams = ['/']", "streams", "live/*"),
             ("streams = ['a']\nmax_age = '7'", "max_age", "a duration"),
             ("streams = ['a']\nmax_age = 7", "max_age", "a duration"),
+            ("streams = ['a']\nmax_age = '6m'", "max_age", "6months"),
             (
                 "streams = ['a']\nfiles.folder = ''",
                 "files.folder",
@@ -477,6 +467,19 @@ mod tests {
             let key = format!("`record.rules.1.{key}`");
             assert!(refusal.contains(&key), "{rule}: {refusal}");
             assert!(refusal.contains(expected), "{rule}: {refusal}");
+        }
+    }
+
+    #[test]
+    fn a_retention_in_minutes_or_months_must_say_which() {
+        for key in ["max_age", "keep_trash"] {
+            let set = |time: &str| load(&format!("record.{key} = '{time}'"));
+            for time in ["6m", "6M", "6 m", "1y 6m", "6m1d", "1.5m"] {
+                let refusal = set(time).unwrap_err();
+                assert!(refusal.contains("write 6min or 6months"), "{refusal}");
+            }
+            assert_eq!(set("6min").unwrap(), set("360s").unwrap());
+            assert_eq!(set("1month").unwrap(), set("2630016s").unwrap());
         }
     }
 

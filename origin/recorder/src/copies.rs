@@ -31,12 +31,7 @@ impl Recorder {
         let keep_free = self
             .keep_free
             .saturating_mul(1 + u64::from(purpose == Purpose::Repair));
-        if !self
-            .folder
-            .make_room(keep_free.saturating_add(segment.bytes))
-        {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
+        self.folder.make_room(keep_free, segment.bytes)?;
         let filled = Provenance::new(self.folder.log(), key).fill_in(&file);
         let (file, checksum) = filled.unwrap_or((file, checksum));
         // A segment of another server's publish is like a file that an operator has copied here.

@@ -1,4 +1,4 @@
-//! Records streams. A recorder is one more output of them, so it costs publishers and viewers nothing.
+//! Records streams. A recorder is one more output of them, which slows only publishers that send faster than real time.
 //!
 //! | module | job |
 //! |---|---|
@@ -44,6 +44,7 @@ use model::StreamKey;
 use node::problems::{LastError, Problems};
 use parking_lot::Mutex;
 use problems::{Code, Inspection};
+use recording::quota::Level;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::warn;
@@ -272,6 +273,7 @@ impl Recorder {
         shared.inspect_gaps(inspection);
         self.repair.report.inspect(inspection);
         self.slow_listing.inspect(inspection);
+        self.inspect_quota(inspection);
         let mut registry = shared.registry.lock();
         let reads = shared.ready.lock().reads.clone();
         let unwritten = shared.unwritten.lock();
@@ -284,6 +286,20 @@ impl Recorder {
                 inspection,
             );
         }
+    }
+
+    fn inspect_quota(&self, inspection: &mut Inspection) {
+        let level = self.folder.quota().level();
+        let (code, how_far, effect) = match level {
+            Level::Roomy => return,
+            Level::NearlyFull => (Code::DiskLow, "nearly reached", "will stop"),
+            Level::Full => (Code::DiskFull, "reached", "has stopped"),
+        };
+        let limit = node::config::format_bytes(self.max_size);
+        let cause = format!(
+            "The recordings have {how_far} record.max_size, which is {limit}. Recording {effect} at this origin."
+        );
+        inspection.find_here(code, "record.max_size", &cause);
     }
 
     /// Keeps the stores and the catalog equal.
@@ -327,7 +343,7 @@ impl Recorder {
     /// Whether a recording keeps its old segments. A bucket may have a lifecycle rule.
     pub fn keeps_all(&self, key: &StreamKey) -> bool {
         let max_age = self.repair().context.max_age(key);
-        max_age.is_zero() && self.max_size == 0 && self.remote.is_none()
+        max_age.is_zero() && self.remote.is_none()
     }
 
     /// Writes what there is, and ends.

@@ -126,7 +126,7 @@ fn status(error: &io::Error) -> Status {
         return Status::not_found("there is no such segment here");
     }
     if [io::ErrorKind::StorageFull, io::ErrorKind::QuotaExceeded].contains(&kind) {
-        return Status::resource_exhausted("there is no space");
+        return Status::resource_exhausted(format!("there is no space: {error}"));
     }
     Status::unavailable(error.to_string())
 }

@@ -66,7 +66,8 @@ pub(super) fn watch(
         is_log: false,
         kept: Box::new(move || hub.counters().recorded_bytes.get() * u64::from(keeps_all)),
         on_sample: Box::new(move |free| {
-            edges.links().set_writable(room.takes_segments(free.ok()));
+            let has_room = room.takes_segments(free.ok()) && !repair.context.is_at_max_size();
+            edges.links().set_writable(has_room);
             let error = free.err();
             repair.context.set_unwritable(error.is_some());
             match (&condition, error) {

@@ -95,11 +95,9 @@ impl DiskSimulation<'_> {
             self.disturb()?;
             Driver::dawdle(self, 300)?;
         }
-        for origin in 0..ORIGINS {
-            let disk = &mut self.origins.disks[origin];
+        for disk in &mut self.origins.disks {
             (disk.is_down, disk.is_read_only, disk.is_full) = (false, false, false);
             (disk.max_size, disk.ahead_ms) = (0, 0);
-            self.origins.schedules[origin].set_evicted_before(0);
         }
         for _ in 0..4 {
             self.origins.now_ms += RESCAN_MS;
@@ -153,7 +151,6 @@ impl DiskSimulation<'_> {
         if !origins::wait(self)? {
             return Ok(false);
         }
-        let evicted_ms = [0, 1, 2].map(|it| Driver::new(self, it).health(0).evicted_before_ms);
         self.counts.ready += 1;
         let held = self
             .origins
@@ -177,8 +174,7 @@ impl DiskSimulation<'_> {
                         || self.origins.disks[*origin].files[&segment].has_rotted)
             };
             let verified = (0..ORIGINS).filter(is_verified).count();
-            let has_room = |it: &usize| is_verified(it) || evicted_ms[*it] <= oldest_ms;
-            if verified < COPIES.min((0..ORIGINS).filter(has_room).count()) {
+            if verified < COPIES {
                 return Err(format!(
                     "the cluster is ready with {verified} verified copies of {segment}"
                 ));
@@ -280,10 +276,7 @@ impl Cluster for DiskSimulation<'_> {
             Cause::Age if max_age_ms == 0 || age_ms < max_age_ms => {
                 Err(format!("{segment} expires at an age of {age_ms} ms"))
             }
-            Cause::Space { is_over: false } => {
-                Err(format!("{segment} is evicted from a disk with room"))
-            }
-            Cause::Verdict | Cause::Age | Cause::Space { .. } => Ok(()),
+            Cause::Verdict | Cause::Age => Ok(()),
         }
     }
 }

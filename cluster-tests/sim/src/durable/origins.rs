@@ -61,10 +61,6 @@ struct Running {
 pub(super) enum Cause {
     Verdict,
     Age,
-    /// `is_over`: the disk had more than `record.max_size` when the round began.
-    Space {
-        is_over: bool,
-    },
 }
 
 /// The world around the origins: the network, the Raft log, and the rules.

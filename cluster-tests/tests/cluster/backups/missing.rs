@@ -161,7 +161,7 @@ fn what_retention_has_removed_is_not_missed_even_without_the_setting() {
     machine.backs_up(&server);
     server.stop();
     let settings = fs::read(machine.path("selvage.toml")).unwrap();
-    machine.configure("record.max_size = 100");
+    machine.configure("record.max_age = '1s'\nrecord.keep_trash = '1s'");
     let server = machine.serve("selvage-data");
     until("the segment is removed", SOON, || {
         !machine.path(FOLDER).join("live").exists()

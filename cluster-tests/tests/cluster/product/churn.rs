@@ -50,7 +50,7 @@ fn every_feature_works_in_churn_and_memory_is_flat_in_the_second_half_of_a_soak(
     );
     // What is kept on purpose reaches its limit in the first minutes.
     let origin = Settings::new(&format!(
-        "cluster.snapshot_entries = 10000\nrecord = {{ streams = ['live/rec*'], max_age = '1m' }}\n\
+        "cluster.snapshot_entries = 10000\nrecord = {{ streams = ['live/rec*'], max_age = '1min' }}\n\
          apps = {{ folder = {apps:?}, idle = '30s' }}"
     ));
     let url = format!("url = 'rtmp://{}/{{stream}}'", remote.edges[0].addr);

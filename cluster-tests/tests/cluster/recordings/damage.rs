@@ -132,7 +132,7 @@ fn a_segment_that_vanishes_from_the_only_origin_is_reported() {
 }
 
 #[test]
-fn an_origin_that_evicts_does_not_stop_the_repair_at_the_others() {
+fn an_origin_at_max_size_leaves_recording_and_repair_to_the_others() {
     let mut operated = Operated::of(&Launch::default(), &["record.max_size = 100", "", ""]);
     let names = ["a", "b", "c", "d"];
     std::thread::scope(|scope| {
@@ -143,12 +143,7 @@ fn an_origin_that_evicts_does_not_stop_the_repair_at_the_others() {
     });
     let all = [1, 2, 3, 4].map(|it| frames_of(it, SHORT)).concat();
     until_ok(SOON, || has_two_copies(&operated.folders, &all));
-    assert!(!frames_below(&operated.folders[0]).is_empty());
-    // Retention runs after each start.
-    operated.cluster.origins[0].restart();
-    until("it has evicted all", SOON, || {
-        frames_below(&operated.folders[0]).is_empty()
-    });
+    assert!(frames_below(&operated.folders[0]).is_empty());
     for origin in [1, 2] {
         operated.replace_disk(origin);
     }

@@ -1,6 +1,8 @@
 //! The playlist of a recording keeps its numbers when old segments are removed.
 
+use std::fs::File;
 use std::net::SocketAddr;
+use std::time::{Duration, SystemTime};
 
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::cluster::Node;
@@ -38,7 +40,7 @@ fn finished(edge: SocketAddr, discontinuities: usize) -> String {
 }
 
 #[test]
-fn segments_keep_their_numbers_at_all_edges_after_max_size_has_removed_older_ones() {
+fn segments_keep_their_numbers_at_all_edges_after_max_age_has_removed_older_ones() {
     let config = Settings::new("record.streams = ['live/*']");
     let mut cluster = Cluster::start_configured(1, &config.args(), 1, &[]);
     let edge = cluster.edges[0].addr;
@@ -59,13 +61,25 @@ fn segments_keep_their_numbers_at_all_edges_after_max_size_has_removed_older_one
     let before = segments(both);
     let kept = &before[segments(first).len()..];
 
-    // A name ends with the length of the file, the mode, and the first frame.
-    let bytes = |(_, _, name): &(u64, u64, String)| {
-        let length = name.rsplit('-').next().unwrap().split('a').next().unwrap();
-        length.parse::<u64>().unwrap()
-    };
-    let max_size: u64 = kept.iter().map(bytes).sum();
-    std::fs::write(config.args()[1], format!("record.max_size = {max_size}")).unwrap();
+    // A segment expires only if its file is old, too.
+    let folder = cluster.origins[0]
+        .data()
+        .join("recordings/live/_definst_/a");
+    let tomorrow = SystemTime::now() + Duration::from_hours(24);
+    let mut files = Vec::from_iter(
+        std::fs::read_dir(folder)
+            .unwrap()
+            .map(|file| file.unwrap().path()),
+    );
+    files.sort();
+    for file in &files[files.len() - kept.len()..] {
+        File::open(file).unwrap().set_modified(tomorrow).unwrap();
+    }
+    std::fs::write(
+        config.args()[1],
+        "record.max_age = '1s'\nrecord.keep_trash = '1s'",
+    )
+    .unwrap();
     cluster.origins[0].restart();
     until("the first session is removed", PLAYER, || {
         cluster.origins[0].recorded().len() == kept.len()

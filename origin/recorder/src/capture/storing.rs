@@ -199,13 +199,8 @@ impl<T: Told> Writer<T> {
             stored_ms: None,
         });
         let segment = finished.segment;
-        let written = match self
-            .folder
-            .make_room(self.keep_free.saturating_add(segment.bytes))
-        {
-            true => self.folder.put(&key, &segment, &finished.data, vouched),
-            false => Err(io::ErrorKind::StorageFull.into()),
-        };
+        let room = self.folder.make_room(self.keep_free, segment.bytes);
+        let written = room.and_then(|()| self.folder.put(&key, &segment, &finished.data, vouched));
         let has_caught_up = self.backlog.handled(queued);
         self.told.handled(&key);
         match written {
@@ -233,15 +228,9 @@ impl<T: Told> Writer<T> {
                     let folder = self.folder.path().display();
                     warn!(%folder, %error, stream = %key, "cannot record: the segments of some streams are lost");
                 }
-                let (state, why) = match is_full {
-                    true => (
-                        State::Full,
-                        "its disk is full, or has less than record.keep_free left".to_owned(),
-                    ),
-                    false => (State::Failed, error.to_string()),
-                };
+                let state = if is_full { State::Full } else { State::Failed };
                 let failure = format!(
-                    "Segments cannot be written to {}: {why}.",
+                    "Segments cannot be written to {}: {error}.",
                     self.folder.path().display()
                 );
                 self.told.state(&key, state, Some(failure));

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use model::StreamKey;
 use node::problems::LastError;
 use parking_lot::Mutex;
+use recording::quota::Level;
 use recording::repair::pass::Work;
 use recording::repair::schedule::{Due, Settings};
 use recording::repair::{Fault, Members, Schedule};
@@ -128,6 +129,11 @@ impl Context {
     /// The catalog or the copies of a recording may be incomplete.
     pub fn check(&self, key: &StreamKey) {
         self.change(|it| it.queue(key, Work::Count));
+    }
+
+    /// Whether `record.max_size` refuses new segments.
+    pub fn is_at_max_size(&self) -> bool {
+        self.setup.folder.quota().level() == Level::Full
     }
 
     /// See [`Schedule::set_unwritable`].

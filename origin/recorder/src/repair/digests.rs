@@ -65,6 +65,8 @@ impl Digests {
                 None => digests.remove(&key),
             };
         }
+        let bytes = digests.values().map(|digest| digest.bytes).sum();
+        self.context.setup.folder.quota().set_used(bytes);
         Ok(MutexGuard::map(known, Option::get_or_insert_default))
     }
 

@@ -160,16 +160,11 @@ impl LossRows {
             .try_into()
             .unwrap_or(u64::MAX);
         let by_age = retention::expired_before(Some(now_ms()), max_age_ms);
-        let peers = self.context.setup.stores.peers().unwrap_or_default();
-        let evicted = peers
-            .iter()
-            .filter_map(|it| Some(it.health?.evicted_before_ms));
-        let own = self.context.schedule.lock().health(0, 0).evicted_before_ms;
         let noted = noted.max(unwritten).unwrap_or_default();
         Expected {
             catalog: row.catalog,
             losses: tables.get(&name).row.unwrap_or_default(),
-            expired_ms: evicted.fold(own.max(by_age).max(noted.0), u64::max),
+            expired_ms: by_age.max(noted.0),
             lifecycle_ms: 0,
         }
     }

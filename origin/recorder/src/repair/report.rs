@@ -69,7 +69,6 @@ impl Report {
             incarnation: health.incarnation,
             missing: health.missing,
             checked: health.checked,
-            evicted_before_ms: health.evicted_before_ms,
             is_unwritable: health.is_unwritable,
             is_failing: health.is_failing,
             unverified: health.unverified,

@@ -11,7 +11,7 @@ use recording::repair::expiry::{self, Answer, Expiry, Step, Stream};
 use recording::repair::schedule::sweep::Depth;
 use recording::repair::{Fault, Schedule};
 use recording::sessions::Decisions;
-use recording::{Day, Segment, retention};
+use recording::{Day, Segment};
 use settings::channel::Channel;
 use tonic::Status;
 use tracing::info;
@@ -43,13 +43,12 @@ impl Retention {
     pub(super) async fn retain_for_ever(self) {
         let setup = &self.context.setup;
         loop {
-            let evicted_before_ms = self.context.next(Schedule::poll_retention).await;
+            self.context.next(Schedule::poll_retention).await;
             let round = Expiry::new(expiry::Setup {
                 trusted_now: self.context.time_of_cluster().await,
                 has_ages: self.has_ages(),
                 max_size: setup.settings.max_size,
                 keep_trash: setup.settings.keep_trash,
-                evicted_before_ms,
             });
             let began = Instant::now();
             let failed = self.retain(round).await.err();
@@ -93,16 +92,6 @@ impl Retention {
                 });
                 return Ok(Answer::Streams(streams.collect()));
             }
-            Step::ReadSizes(keys) => {
-                let sizes = self.context.with_folder(move |folder| {
-                    let all = keys
-                        .iter()
-                        .flat_map(|key| sizes(folder, key).unwrap_or_default());
-                    Ok(all.collect())
-                });
-                return sizes.await.map(Answer::Sizes);
-            }
-            Step::Announce(before_ms) => self.context.change(|it| it.set_evicted_before(before_ms)),
             Step::Survey(key) => {
                 let decisions =
                     settings::broadcast::decisions(&self.context.setup.raft.tables(), &key);
@@ -173,20 +162,4 @@ fn oldest(folder: &Folder, key: &StreamKey, decisions: &Decisions) -> io::Result
     }
     held.retain(|it| !decisions.is_orphan(&it.segment));
     Ok(held)
-}
-
-/// See [`retention::sizes`]. Each later day of a long recording counts as one segment with the day's oldest date, which can only
-/// postpone a removal until the next round.
-fn sizes(folder: &Folder, key: &StreamKey) -> io::Result<Vec<(u64, u64)>> {
-    if !folder.is_long(key) {
-        return Ok(retention::sizes(folder.recall(key, &(0..u64::MAX))?).collect());
-    }
-    let mut sizes = Vec::new();
-    for (index, (day, Summary { digest, .. })) in by_age(folder, key)?.into_iter().enumerate() {
-        match index < DAYS {
-            true => sizes.extend(retention::sizes(folder.recall(key, &day.walls())?)),
-            false => sizes.extend((digest.bytes > 0).then_some((digest.oldest_ms, digest.bytes))),
-        }
-    }
-    Ok(sizes)
 }

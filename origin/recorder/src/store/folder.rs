@@ -22,10 +22,11 @@ use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use bytes::Bytes;
 use model::{StreamKey, VhostName};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use recording::Segment;
 use recording::limits::SEGMENT_BYTES_MAX;
 use recording::manifest::Change;
+use recording::quota::Quota;
 
 use self::aliases::first_alias;
 use self::indexes::Indexes;
@@ -43,6 +44,7 @@ struct Shared {
     root: PathBuf,
     settings: Record,
     pace: Pace,
+    quota: Mutex<Quota>,
     /// The name of the Raft log; 0 while it is not known.
     log: AtomicU64,
     manifests: Manifests,
@@ -115,6 +117,7 @@ impl Folder {
     pub fn new(root: PathBuf, settings: Record) -> Self {
         Self(Arc::new(Shared {
             root,
+            quota: Mutex::new(Quota::new(settings.max_size)),
             settings,
             pace: Pace(AtomicUsize::new(*PARTS.end())),
             log: AtomicU64::new(0),
@@ -131,6 +134,11 @@ impl Folder {
     /// The name of the Raft log; 0 while it is not known.
     pub fn log(&self) -> u64 {
         self.0.log.load(Ordering::Relaxed)
+    }
+
+    /// What the recordings use of `record.max_size`.
+    pub fn quota(&self) -> MutexGuard<'_, Quota> {
+        self.0.quota.lock()
     }
 
     /// Returns whether the name is new.
@@ -229,6 +237,7 @@ impl Folder {
         }
         // A part takes space that may be missing. The sweep reports a marker that cannot be written.
         let _ = if written.is_ok() {
+            self.quota().add(segment.bytes);
             self.mark()
         } else {
             let _held = self.hold(key);
@@ -311,7 +320,10 @@ impl Folder {
             for segment in some {
                 let path = self.file(key, segment);
                 match take(segment, &path) {
-                    Ok(()) => removed += 1,
+                    Ok(()) => {
+                        removed += 1;
+                        self.quota().remove(segment.bytes);
+                    }
                     Err(error) if is_absent(&error) && !path.exists() => {}
                     Err(error) => {
                         result = Err(io::Error::new(
@@ -565,7 +577,7 @@ mod tests {
         let now_ms = node::clock::now_ms();
         fill();
         folder.empty_trash(now_ms, Some(3_000)).unwrap();
-        assert!(folder.make_room(1) && !is_empty());
+        assert!(folder.make_room(0, 1).is_ok() && !is_empty());
         folder.empty_trash(now_ms, Some(2_999)).unwrap();
         assert!(is_empty());
         fill();
@@ -574,6 +586,6 @@ mod tests {
             .unwrap();
         assert!(is_empty());
         fill();
-        assert!(!folder.make_room(u64::MAX) && is_empty());
+        assert!(folder.make_room(u64::MAX, 1).is_err() && is_empty());
     }
 }

@@ -118,7 +118,6 @@ impl Peer {
             incarnation: it.incarnation,
             now_ms: it.now_ms,
             checked: it.checked,
-            evicted_before_ms: it.evicted_before_ms,
             is_unwritable: it.is_unwritable,
             is_failing: it.is_failing,
             missing: it.missing,

@@ -55,6 +55,7 @@ pub mod packed;
 mod player;
 mod playlist;
 mod publish;
+pub mod quota;
 pub mod repair;
 pub mod retention;
 pub mod seal;

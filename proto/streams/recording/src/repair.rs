@@ -40,8 +40,6 @@ pub struct Store<'a> {
     pub name: &'a str,
     /// The segments of the stream that it [offers](Held::is_offered); `None` if it does not answer.
     pub segments: Option<&'a [Segment]>,
-    /// Its `record.max_size` leaves no room for segments that are [dated](Held::dated_ms) before this time.
-    pub evicted_before_ms: u64,
     /// Its disk takes no files.
     pub is_unwritable: bool,
 }
@@ -130,12 +128,13 @@ impl Survey<'_> {
             .map(|it| it.segment)
             .collect();
         for Played { held, holders } in played {
-            let room = self.with_room(&order, &held, &holders);
-            let wanted = policy.copies.min(1 + holders.len() + room.len());
+            let wanted = policy.copies.min(1 + self.others.len());
             if held.is_offered() {
                 let missing = wanted.saturating_sub(1 + holders.len());
                 if missing > 0 && !holders.iter().any(|it| precedes[*it]) {
-                    plan.shortages.push(self.shortage(held, missing, room));
+                    let lacking = order.iter().filter(|store| !holders.contains(store));
+                    let lacking = lacking.copied().collect();
+                    plan.shortages.push(self.shortage(held, missing, lacking));
                 }
             } else if holders.is_empty() && all_answer {
                 plan.lost.push(held);
@@ -159,7 +158,7 @@ impl Survey<'_> {
         let played = self.played(&order).into_iter();
         let alone = played.filter(|it| it.held.is_offered() && it.holders.is_empty());
         alone
-            .map(|it| self.shortage(it.held, 1, self.with_room(&order, &it.held, &[])))
+            .map(|it| self.shortage(it.held, 1, order.clone()))
             .collect()
     }
 
@@ -191,14 +190,6 @@ impl Survey<'_> {
         let mut played: Vec<Played> = played.collect();
         played.sort_by_key(|it| it.held.segment);
         played
-    }
-
-    /// The other origins that lack a segment, and would not evict it at once.
-    fn with_room(&self, order: &[usize], held: &Held, holders: &[usize]) -> Vec<usize> {
-        let has_room = |store: &usize| {
-            !holders.contains(store) && self.others[*store].evicted_before_ms <= held.dated_ms()
-        };
-        order.iter().copied().filter(has_room).collect()
     }
 
     fn shortage(&self, held: Held, missing: usize, mut stores: Vec<usize>) -> Shortage {

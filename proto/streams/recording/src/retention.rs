@@ -1,13 +1,10 @@
-//! Decides which segments one origin removes for `record.max_age` and `record.max_size`.
+//! Decides which segments one origin removes for their age. No segment is removed to make room.
 
 use std::time::Duration;
 
 use model::date::SET_SINCE_MS;
 
 use crate::manifest::{Condition, Held};
-
-/// An origin takes old segments again when it uses less than so many tenths of `record.max_size`.
-const ROOMY_TENTHS: u64 = 9;
 
 /// Puts [undated](is_undated) segments after all others.
 const UNDATED_MS: u64 = 1 << 62;
@@ -76,36 +73,6 @@ pub const fn takes_space(held: &Held) -> bool {
     !matches!(held.condition, Condition::Unclaimed | Condition::Vanished)
 }
 
-/// The date and the bytes of each segment that [takes space](takes_space).
-pub fn sizes(all: impl IntoIterator<Item = Held>) -> impl Iterator<Item = (u64, u64)> {
-    let all = all.into_iter().filter(takes_space);
-    all.map(|it| (date_ms(&it), it.segment.bytes))
-}
-
-/// The time before which an origin has no room for segments with these [`sizes`]. `before` is the last result.
-#[must_use]
-pub fn evicted_before(mut sizes: Vec<(u64, u64)>, max_size: u64, before: u64) -> u64 {
-    let mut bytes: u64 = sizes.iter().map(|(_, bytes)| bytes).sum();
-    if is_roomy(bytes, max_size) {
-        return 0;
-    }
-    sizes.sort_unstable();
-    let mut horizon = before.min(sizes.first().map_or(0, |oldest| oldest.0));
-    for (dated_ms, size) in sizes {
-        if bytes <= max_size {
-            break;
-        }
-        (bytes, horizon) = (bytes - size, dated_ms.saturating_add(1));
-    }
-    horizon
-}
-
-/// Whether an origin with so many bytes of segments takes copies of any age. A `max_size` of 0 is no limit.
-#[must_use]
-pub const fn is_roomy(bytes: u64, max_size: u64) -> bool {
-    max_size == 0 || bytes < max_size / 10 * ROOMY_TENTHS
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -136,26 +103,8 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_from_an_unset_clock_does_not_expire_and_is_the_last_to_make_room() {
+    fn a_segment_from_an_unset_clock_does_not_expire() {
         let undated = held(90_000, 90_000, Condition::Verified);
         assert!(!is_due(&undated, expired_before(Some(NOW), DAY_MS)));
-        let old = held(NOW, NOW, Condition::Verified);
-        let before = evicted_before(sizes([undated, old]).collect(), 100, 0);
-        assert!(is_due(&old, before) && !is_due(&undated, before));
-        assert!(is_due(
-            &undated,
-            evicted_before(sizes([undated]).collect(), 99, 0)
-        ));
-    }
-
-    #[test]
-    fn the_oldest_segments_make_room_and_are_wanted_again_when_there_is_room() {
-        let sizes = || vec![(30, 100), (10, 100), (20, 100)];
-        assert_eq!(evicted_before(sizes(), 200, 0), 11);
-        assert_eq!(evicted_before(sizes(), 300, 5), 5);
-        // A copy that arrived late is not removed while the limit holds.
-        assert_eq!(evicted_before(sizes(), 300, 25), 10);
-        assert_eq!(evicted_before(sizes(), 1_000, 5), 0);
-        assert_eq!(evicted_before(sizes(), 0, 5), 0);
     }
 }

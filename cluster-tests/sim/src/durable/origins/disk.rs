@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use model::StreamKey;
 use recording::manifest::{Change, File, Held, Manifest};
+use recording::quota::Quota;
 use recording::seal::{self, Seal};
 use recording::{Owner, Segment};
 
@@ -34,8 +35,10 @@ pub(crate) struct Stored {
 }
 
 impl Disk {
-    pub(crate) const fn takes_files(&self) -> bool {
-        !self.is_down && !self.is_read_only && !self.is_full
+    pub(crate) fn takes_files(&self) -> bool {
+        let mut quota = Quota::new(self.max_size);
+        quota.set_used(self.files.keys().map(|segment| segment.bytes).sum());
+        !self.is_down && !self.is_read_only && !self.is_full && quota.admit(1)
     }
 
     /// `checksum` is given if an origin vouches for the file.

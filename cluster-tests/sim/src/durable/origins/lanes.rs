@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use ledger::tables::Versioned;
 use model::StreamKey;
+use recording::Day;
 use recording::repair::expiry::{self, Expiry};
 use recording::repair::pass::{Before, Event, Extent, Listing, SAMPLE_BYTES, Scope, Tally, Work};
 use recording::repair::schedule::{Due, stream_hash, sweep};
 use recording::repair::{Digest, Fault, Health, Member, Members, Pass, Schedule};
-use recording::{Day, retention};
 
 use super::{COPIES, Cause, Cluster, Disk, NAMES, Running};
 use crate::durable::log::ORIGINS;
@@ -119,7 +119,7 @@ impl<'a> Driver<'a> {
         if !self.world.runs(self.origin) {
             return Ok(());
         }
-        let Due::Now(evicted_before_ms) = self.schedule().poll_retention(now) else {
+        let Due::Now(()) = self.schedule().poll_retention(now) else {
             return Ok(());
         };
         let mut round = Expiry::new(expiry::Setup {
@@ -127,11 +127,9 @@ impl<'a> Driver<'a> {
             has_ages: !max_age.is_zero(),
             max_size: self.disk().max_size,
             keep_trash: Duration::ZERO,
-            evicted_before_ms,
         });
-        let mut cause = Cause::Age;
         while let Some(step) = round.poll_step() {
-            match self.expire(step, &mut cause)? {
+            match self.expire(step)? {
                 Ok(answer) => round.handle_answer(answer),
                 Err(fault) => drop(round.handle_failure(fault)),
             }
@@ -211,12 +209,7 @@ impl<'a> Driver<'a> {
         Ok(Ok(Answer::Done))
     }
 
-    /// `cause` says why the round removes files at present.
-    fn expire(
-        &mut self,
-        step: expiry::Step,
-        cause: &mut Cause,
-    ) -> Result<Result<expiry::Answer, Fault>, String> {
+    fn expire(&mut self, step: expiry::Step) -> Result<Result<expiry::Answer, Fault>, String> {
         use expiry::{Answer, Step};
         Ok(match step {
             Step::Barrier => self.barrier().map(|()| Answer::Done),
@@ -230,16 +223,9 @@ impl<'a> Driver<'a> {
                 });
                 Ok(Answer::Streams(streams.collect()))
             }
-            Step::ReadSizes(_) => Ok(Answer::Sizes(retention::sizes(self.survey()).collect())),
-            Step::Announce(before_ms) => {
-                let is_over = Digest::of(&self.survey()).bytes > self.disk().max_size;
-                *cause = Cause::Space { is_over };
-                self.schedule().set_evicted_before(before_ms);
-                Ok(Answer::Done)
-            }
             Step::Survey(_) => Ok(Answer::Survey(self.survey())),
             Step::Remove(_, segments) | Step::Discard(_, segments) => {
-                self.remove(&segments, *cause)?.map(|_| Answer::Done)
+                self.remove(&segments, Cause::Age)?.map(|_| Answer::Done)
             }
             Step::Redate(..) => return Err("the clocks of the simulator are set".to_owned()),
             Step::EmptyTrash { .. } => Ok(Answer::Done),

@@ -63,14 +63,21 @@ impl Folder {
         self.free().is_ok_and(|free| free < needed)
     }
 
-    /// Whether `bytes` can be written, if need be after emptying the trash. A disk that does not say is tried.
-    pub(crate) fn make_room(&self, bytes: u64) -> bool {
-        let has_room = || !self.free().is_ok_and(|free| free < bytes);
-        if has_room() {
-            return true;
+    /// Checks that a segment of `bytes` stays within `record.max_size`, and leaves `keep_free` bytes on the disk. Only the trash is
+    /// emptied for it. A disk that does not state its free space is tried.
+    pub(crate) fn make_room(&self, keep_free: u64, bytes: u64) -> io::Result<()> {
+        let full = |why| Err(io::Error::new(io::ErrorKind::StorageFull, why));
+        if !self.quota().admit(bytes) {
+            return full("the recordings have reached record.max_size");
         }
-        let mut batches = self.batches().into_iter();
-        batches.any(|(_, path)| fs::remove_dir_all(path).is_ok() && has_room())
+        let needed = keep_free.saturating_add(bytes);
+        let has_room = || !self.free().is_ok_and(|free| free < needed);
+        let makes_room = |(_, batch)| fs::remove_dir_all::<PathBuf>(batch).is_ok() && has_room();
+        if has_room() || self.batches().into_iter().any(makes_room) {
+            Ok(())
+        } else {
+            full("its disk is full, or has less than record.keep_free left")
+        }
     }
 
     /// Empties the trash of what was removed before `before_ms`, and of the oldest files while space is short or the trash

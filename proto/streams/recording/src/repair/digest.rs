@@ -34,8 +34,6 @@ pub struct Offer<'a> {
     pub name: &'a str,
     /// Its [`Digest::hash`]; `None` if it does not answer.
     pub hash: Option<u64>,
-    /// See [`Store::evicted_before_ms`](super::Store::evicted_before_ms).
-    pub evicted_before_ms: u64,
 }
 
 impl Digest {
@@ -120,7 +118,6 @@ impl Digest {
         if short == 0 || holders.any(|it| rank(it.name) < rank(name)) {
             return Some(0);
         }
-        let has_room = |it: &Offer<'_>| it.evicted_before_ms <= self.oldest_ms;
-        others.iter().all(has_room).then_some(short * self.count)
+        Some(short * self.count)
     }
 }

@@ -1,4 +1,4 @@
-//! One round of retention at one origin: removes segments for their age, then for space, and then empties the trash.
+//! One round of retention at one origin: removes segments for their age, and then empties the trash.
 //!
 //! An [`Expiry`] is driven like a [`Pass`](super::Pass). [`retention`] decides which segments are due.
 
@@ -10,7 +10,7 @@ use model::date::SET_SINCE_MS;
 use super::Digest;
 use super::agenda::{Agenda, Fault, OnFailure};
 use crate::manifest::Held;
-use crate::retention::{self, is_due, is_roomy, is_undated, millis};
+use crate::retention::{self, is_due, is_undated, millis};
 use crate::segment_name::Segment;
 
 /// See the [module](self).
@@ -19,7 +19,6 @@ pub struct Expiry {
     setup: Setup,
     agenda: Agenda<Self, Step>,
     streams: Vec<Stream>,
-    sizes: Vec<(u64, u64)>,
     /// The streams with segments to remove. The last one is next.
     due: Vec<(StreamKey, Due)>,
     surveyed: Vec<Held>,
@@ -39,12 +38,10 @@ pub struct Setup {
     pub trusted_now: Option<u64>,
     /// Whether any rule or channel has a maximum age.
     pub has_ages: bool,
-    /// `record.max_size`; 0 is no limit.
+    /// `record.max_size`; 0 is no limit. The trash gets only what the recordings leave of it.
     pub max_size: u64,
     /// `record.keep_trash`.
     pub keep_trash: Duration,
-    /// The last [`Step::Announce`].
-    pub evicted_before_ms: u64,
 }
 
 /// A recording in the folder.
@@ -67,10 +64,6 @@ pub enum Step {
     Barrier,
     /// Say which recordings the folder has: [`Answer::Streams`].
     ReadStreams,
-    /// Survey these recordings, and leave out those that cannot be read: [`Answer::Sizes`].
-    ReadSizes(Vec<StreamKey>),
-    /// Tell the other origins that this one has no room for segments that are dated before this time.
-    Announce(u64),
     /// Compare a recording in the folder with its manifest: [`Answer::Survey`].
     Survey(StreamKey),
     /// Give the files of these [undated](retention::is_undated) segments the present time. Their age counts from then.
@@ -95,8 +88,6 @@ pub enum Answer {
     Done,
     /// The recordings in the folder.
     Streams(Vec<Stream>),
-    /// The [sizes](retention::sizes) of their segments.
-    Sizes(Vec<(u64, u64)>),
     /// The segments of one recording.
     Survey(Vec<Held>),
 }
@@ -107,9 +98,8 @@ impl Expiry {
     pub fn new(setup: Setup) -> Self {
         Self {
             setup,
-            agenda: Agenda::new(&[Self::expire, Self::evict, Self::empty_trash]),
+            agenda: Agenda::new(&[Self::expire, Self::measure, Self::empty_trash]),
             streams: Vec::new(),
-            sizes: Vec::new(),
             due: Vec::new(),
             surveyed: Vec::new(),
         }
@@ -130,7 +120,6 @@ impl Expiry {
         match answer {
             Answer::Done => {}
             Answer::Streams(streams) => self.streams = streams,
-            Answer::Sizes(sizes) => self.sizes = sizes,
             Answer::Survey(held) => self.surveyed = held,
         }
     }
@@ -159,48 +148,8 @@ impl Expiry {
         }
     }
 
-    fn remove_expired(&mut self) -> Option<Step> {
-        let now_ms = self.setup.trusted_now;
-        self.remove_before(|it| Due {
-            before_ms: retention::expired_before(now_ms, millis(it.max_age)),
-            uses_trash: it.uses_trash,
-        })
-    }
-
-    /// The announcement comes first, so that the other origins do not send again what is removed.
-    fn evict(&mut self) -> Option<Step> {
-        if self.setup.max_size == 0 {
-            return None;
-        }
-        self.agenda.then(&[
-            Self::read_streams,
-            Self::read_sizes,
-            Self::announce,
-            Self::remove_evicted,
-            Self::read_streams,
-        ])
-    }
-
-    fn read_sizes(&mut self) -> Option<Step> {
-        let keys = self.streams.iter().map(|it| it.key.clone());
-        (!is_roomy(self.bytes(), self.setup.max_size)).then(|| Step::ReadSizes(keys.collect()))
-    }
-
-    fn announce(&mut self) -> Option<Step> {
-        let (setup, sizes) = (&mut self.setup, std::mem::take(&mut self.sizes));
-        setup.evicted_before_ms = match sizes.is_empty() {
-            true => 0,
-            false => retention::evicted_before(sizes, setup.max_size, setup.evicted_before_ms),
-        };
-        Some(Step::Announce(setup.evicted_before_ms))
-    }
-
-    fn remove_evicted(&mut self) -> Option<Step> {
-        let before_ms = self.setup.evicted_before_ms;
-        self.remove_before(|_| Due {
-            before_ms,
-            uses_trash: false,
-        })
+    fn measure(&mut self) -> Option<Step> {
+        (self.setup.max_size > 0).then_some(Step::ReadStreams)
     }
 
     fn empty_trash(&mut self) -> Option<Step> {
@@ -224,7 +173,12 @@ impl Expiry {
         self.streams.iter().map(|it| it.digest.bytes).sum()
     }
 
-    fn remove_before(&mut self, due_of: impl Fn(&Stream) -> Due) -> Option<Step> {
+    fn remove_expired(&mut self) -> Option<Step> {
+        let now_ms = self.setup.trusted_now;
+        let due_of = |stream: &Stream| Due {
+            before_ms: retention::expired_before(now_ms, millis(stream.max_age)),
+            uses_trash: stream.uses_trash,
+        };
         let timed = self.streams.iter().rev().map(|it| (it, due_of(it)));
         let dated_ms = if self.is_clock_set() { SET_SINCE_MS } else { 0 };
         let due = timed.filter(|(it, due)| it.digest.oldest_ms < due.before_ms.max(dated_ms));

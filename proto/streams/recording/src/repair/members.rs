@@ -48,8 +48,6 @@ pub struct Health {
     pub now_ms: u64,
     /// The [view](Members::view) in which the origin has compared all its recordings; 0 if it has not.
     pub checked: u64,
-    /// See [`Store::evicted_before_ms`](super::Store::evicted_before_ms).
-    pub evicted_before_ms: u64,
     /// The origin's folder takes no files.
     pub is_unwritable: bool,
     /// The last sweep could not read or change a part of the folder.
@@ -103,11 +101,5 @@ impl Members {
         let others = self.others.iter().map(|it| (it.name.as_str(), it.health));
         let all = others.chain([(self.name.as_str(), Some(own))]);
         all.map(|(name, it)| (name, it.map(report))).collect()
-    }
-}
-
-impl Member {
-    pub(super) fn evicted_before_ms(&self) -> u64 {
-        self.health.map_or(0, |it| it.evicted_before_ms)
     }
 }

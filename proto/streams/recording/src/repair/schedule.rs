@@ -62,7 +62,6 @@ pub struct Schedule {
     unverified: BTreeMap<StreamKey, u64>,
     damaged: BTreeMap<StreamKey, Vec<Segment>>,
     left: BTreeMap<(StreamKey, Place), LeftAlone>,
-    evicted_before_ms: u64,
     is_unwritable: bool,
 }
 
@@ -144,7 +143,6 @@ impl Schedule {
             unverified: BTreeMap::new(),
             damaged: BTreeMap::new(),
             left: BTreeMap::new(),
-            evicted_before_ms: 0,
             is_unwritable: false,
         }
     }
@@ -183,11 +181,6 @@ impl Schedule {
         if std::mem::replace(&mut self.is_unwritable, is_unwritable) && !is_unwritable {
             self.sweep_soon();
         }
-    }
-
-    /// See [`Step::Announce`](super::expiry::Step::Announce).
-    pub const fn set_evicted_before(&mut self, before_ms: u64) {
-        self.evicted_before_ms = before_ms;
     }
 
     /// The recordings that wait in the queue. Each stays there until [`Self::begin`].
@@ -266,9 +259,9 @@ impl Schedule {
         self.verification.at = now + VERIFY_AGAIN;
     }
 
-    /// Whether a round of retention is due. The result is its [`evicted_before_ms`](super::expiry::Setup::evicted_before_ms).
-    pub fn poll_retention(&mut self, now: Instant) -> Due<u64> {
-        self.retention.poll(now, || self.evicted_before_ms)
+    /// Whether a round of retention is due.
+    pub fn poll_retention(&mut self, now: Instant) -> Due<()> {
+        self.retention.poll(now, || ())
     }
 
     /// The round has ended.
@@ -290,7 +283,6 @@ impl Schedule {
             } else {
                 0
             },
-            evicted_before_ms: self.evicted_before_ms,
             is_unwritable: self.is_unwritable,
             is_failing: self.sweeps.is_failing,
             missing: self.missing.values().sum(),

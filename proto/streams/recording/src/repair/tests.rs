@@ -69,20 +69,6 @@ fn the_origin_with_the_only_copy_sends_it_to_one_that_answers() {
 }
 
 #[test]
-fn an_origin_that_evicts_gets_no_old_copy_but_the_others_do() {
-    let small = Store {
-        evicted_before_ms: segment(1).wall_ms,
-        ..store("b", Some(&[]))
-    };
-    let own = [(0, Verified), (1, Verified)];
-    let others = [small.clone(), store("c", Some(&[]))];
-    let plan = with_survey(&own, &others, |it| it.plan(POLICY));
-    assert_eq!(listed(&plan.shortages), [(0, vec![1]), (1, vec![0, 1])]);
-    let plan = with_survey(&own, &[small], |it| it.plan(POLICY));
-    assert_eq!(listed(&plan.shortages), [(1, vec![0])]);
-}
-
-#[test]
 fn expired_segments_are_not_restored() {
     let policy = Policy {
         expired_before_ms: segment(2).wall_ms,
@@ -136,7 +122,6 @@ fn digests_count_the_same_missing_copies_as_lists_or_ask_for_the_lists() {
             hash: it
                 .segments
                 .map(|it| Digest::of(&held(&own[..it.len()])).hash),
-            evicted_before_ms: 0,
         });
         for copies in 1..=3 {
             let digest = Digest::of(&held(&own));

@@ -22,8 +22,6 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
     while let Some(step) = round.poll_step() {
         let line = match &step {
             Step::Barrier | Step::ReadStreams => format!("{step:?}"),
-            Step::ReadSizes(_) => "ReadSizes".to_owned(),
-            Step::Announce(before_ms) => format!("Announce {}", *before_ms > 0),
             Step::Survey(key) => format!("Survey {}", key.name),
             Step::Redate(key, segments) => format!("Redate {} {}", key.name, segments.len()),
             Step::Remove(key, segments) => format!("Remove {} {}", key.name, segments.len()),
@@ -49,9 +47,6 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
         };
         round.handle_answer(match step {
             Step::ReadStreams => Answer::Streams(folder.iter().map(stream).collect()),
-            Step::ReadSizes(_) => {
-                Answer::Sizes(retention::sizes(folder.iter().flat_map(|it| it.1.clone())).collect())
-            }
             Step::Survey(key) => {
                 Answer::Survey(folder.iter().find(|it| it.0 == key).unwrap().1.clone())
             }
@@ -60,9 +55,7 @@ fn play(setup: Setup, fails: impl Fn(&str) -> Option<Fault>) -> String {
                 own.retain(|it| !segments.contains(&it.segment));
                 Answer::Done
             }
-            Step::Barrier | Step::Announce(_) | Step::Redate(..) | Step::EmptyTrash { .. } => {
-                Answer::Done
-            }
+            Step::Barrier | Step::Redate(..) | Step::EmptyTrash { .. } => Answer::Done,
         });
     }
     all.join(", ")
@@ -108,17 +101,17 @@ fn nothing_expires_without_a_majority_or_without_its_clocks() {
 }
 
 #[test]
-fn an_eviction_is_announced_before_it_begins_and_needs_no_majority() {
+fn max_size_takes_room_from_the_trash_and_removes_no_segment() {
     let limited = |max_size| Setup {
         max_size,
         ..Setup::default()
     };
     assert_eq!(
         play(limited(250), |_| None),
-        "ReadStreams, ReadSizes, Announce true, Survey a, Remove a 2, Survey b, Remove b 2, ReadStreams, EmptyTrash Some(50)"
+        "ReadStreams, EmptyTrash Some(0)"
     );
     assert_eq!(
         play(limited(1_000), |_| None),
-        "ReadStreams, Announce false, ReadStreams, EmptyTrash Some(400)"
+        "ReadStreams, EmptyTrash Some(400)"
     );
 }

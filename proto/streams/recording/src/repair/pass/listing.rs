@@ -163,7 +163,6 @@ impl Pass {
         let others = others.map(|(member, inventory)| Store {
             name: &member.name,
             segments: inventory.as_ref().map(|it| it.offered.as_slice()),
-            evicted_before_ms: member.evicted_before_ms(),
             is_unwritable: member.health.is_some_and(|it| it.is_unwritable),
         });
         question(&Survey {

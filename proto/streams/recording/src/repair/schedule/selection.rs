@@ -57,10 +57,9 @@ impl Schedule {
             .map(|(member, offers)| Offer {
                 name: &member.name,
                 hash: (offers.as_ref()).map(|it| it.get(&stream).copied().unwrap_or_default()),
-                evicted_before_ms: member.evicted_before_ms(),
             });
         let others: Vec<_> = others.collect();
-        let numbers = (others.iter()).flat_map(|it| [it.hash.unwrap_or(1), it.evicted_before_ms]);
+        let numbers = others.iter().map(|offer| offer.hash.unwrap_or(1));
         let hash = numbers
             .chain([row.version.0])
             .fold(digest.hash, Digest::mix);

@@ -313,7 +313,7 @@ fn retention_follows_the_first_sweep_and_rests_after_a_long_round() {
         Due::At(now + 60 * SECOND)
     );
     origin.sweep_after(0);
-    assert_eq!(origin.schedule.poll_retention(now), Due::Now(0));
+    assert_eq!(origin.schedule.poll_retention(now), Due::Now(()));
     origin.schedule.handle_retained(10 * SECOND, now);
     assert_eq!(
         origin.schedule.poll_retention(now),
