@@ -34,7 +34,7 @@
 //! * A new connection has 3 s to begin publishing. Publishers are not closed, and new ones get in until the measured memory reaches 95 %.
 //! * The problem `memory_short` names the address that holds most. The metric `selvage_memory_bytes` shows the budget.
 //!
-//! The budget does not limit what publishers and writers of shared objects cause, so give those rights only with a key. Nor does it
+//! Shared objects and uploads have shares of their own (`SHARE_PARTS`). The budget does not limit what publishers cause. Nor does it
 //! limit what a running script allocates up to `apps.memory`, or CPU time. Use `limits.connections_per_second` against floods of
 //! connections.
 

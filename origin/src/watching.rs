@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 
 use hub::Hub;
 use origin_config::Config;
-use origin_raft::{DiskFault, Leadership, MemberState, RaftHandle};
+use origin_raft::{DiskFault, Leadership, MemberState, RaftHandle, Shortage};
 use origin_recorder::Recorder;
 use origin_service as service;
 use origin_service::reports::Reports;
@@ -71,11 +71,23 @@ impl Watched {
         } = self;
         let (folder, disk_fault) = (config.folder().display().to_string(), raft.disk_fault());
         problems.watch(move |inspection| {
-            if let Some(fault) = &*disk_fault.borrow() {
+            let fault = disk_fault.borrow().clone();
+            if let Some(fault) = &fault {
                 inspect_log(fault, &folder, inspection);
             }
+            let shortage = *raft.shortage().borrow();
+            if matches!(shortage, Shortage::Memory | Shortage::Objects) {
+                let cause = format!(
+                    "Clients cannot add to chats and shared objects: {}.",
+                    shortage.why()
+                );
+                inspection.find_here(Code::MemoryShort, "shared objects", &cause);
+            }
             let leadership = *lead.borrow();
-            inspect_membership(leadership, &raft, inspection);
+            // An origin that cannot write may lose its leader for that reason alone.
+            if fault.is_none_or(|fault| fault.writes != Writes::None) {
+                inspect_membership(leadership, &raft, inspection);
+            }
             raft.rivals().inspect(inspection);
             recorder.inspect(&hub, inspection);
             if let Some(certificate) = &certificate {
@@ -88,8 +100,11 @@ impl Watched {
 
 fn inspect_log(fault: &DiskFault, folder: &str, inspection: &mut Inspection) {
     let effect = match (fault.writes, fault.is_alone) {
-        (Writes::All | Writes::Essential, _) => {
-            "Broadcasts can still begin, but shared objects and applications cannot be changed"
+        (Writes::All | Writes::Essential, true) => {
+            "Broadcasts can still begin and recordings be deleted, but chats, shared objects and applications cannot be changed"
+        }
+        (Writes::All | Writes::Essential, false) => {
+            "Unless most origins have room, chats, shared objects and applications cannot be changed"
         }
         (Writes::None, true) => "Running streams go on, but no broadcast can begin",
         (Writes::None, false) => "This origin ends if the others have a majority without it",

@@ -111,9 +111,10 @@ const TOPICS: [[&str; 3]; 9] = [
     ],
     [
         "What grows with time",
-        "Recordings grow until the disk is full, unless `record.max_age` or `record.max_size` is set. Selvage never deletes backups, \
+        "Recordings grow until the disk is full, or up to `record.max_size`, unless `record.max_age` is set. Selvage never deletes backups, \
         files of scripts, or the files in `record.files.folder`. Everything else that a cluster keeps has a bound.",
         "proto/state/ledger/src/limits.rs TABLES_BYTES_MAX TRANSACTED_BYTES_MAX KEYS_MAX BANS_MAX
+        proto/state/member/src/limits.rs SHARE_PARTS PROGRAM_BYTES
         proto/state/settings/src/channel.rs CHANNELS_MAX
         proto/state/settings/src/link.rs LINKS_MAX EXPIRED_SECONDS
         proto/state/settings/src/poster.rs TOTAL_BYTES_MAX

@@ -22,6 +22,7 @@ mod groups;
 mod guarantees;
 mod hls;
 mod jobs;
+mod limits;
 mod multi;
 mod objects;
 mod observe;

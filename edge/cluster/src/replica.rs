@@ -394,9 +394,11 @@ impl Task {
                 self.ready.clear();
                 self.replica.handle_attached_link(now());
             }
-            AttachEvent::Received(messages) => {
+            AttachEvent::Received(batch) => {
                 let now = now();
-                for message in messages {
+                self.replica
+                    .set_shortage(ledger::Shortage::from_number(batch.shortage));
+                for message in batch.messages {
                     if let Err(error) = self.handle_message(message, now) {
                         warn!(error, "detaching from an origin that violates the protocol");
                         self.detach();

@@ -51,11 +51,13 @@ impl Durable {
 
     /// See [`script::Host::keep_durable`].
     pub(super) fn keep(&self, changes: &[(u64, Option<Bytes>)]) -> Result<(), String> {
-        let kept = self.store().set(changes, &mut self.usage.0.lock());
+        let room = self.raft.bulk_room();
+        let room = room.map_err(|why| format!("durable is unchanged: {why}"))?;
+        let kept = self.store().set(changes, &mut self.usage.0.lock(), room);
         let most = CLUSTER_BYTES_MAX >> 20;
         kept.map_err(|_| {
             format!(
-                "durable is unchanged: all scripts together have reached the limit of {most} MiB"
+                "durable is unchanged: all scripts together have reached the limit of {most} MiB, or their share of the origins' memory"
             )
         })
     }

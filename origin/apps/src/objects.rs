@@ -237,6 +237,7 @@ impl Task {
                     if count == 0 {
                         break false;
                     }
+                    self.replica.set_shortage(*raft.shortage().borrow());
                     batch.drain(..).for_each(|request| self.handle(request));
                 }
                 messages = queue.next() => {

@@ -113,6 +113,10 @@ impl Audience {
             let (step_ms, now_ms) = (steps.take_ms(), now_ms());
             tracker.handle_step(&self.raft.tables(), step_ms, now_ms);
             tracker.observe(observation, now_ms);
+            if self.raft.bulk_room().is_err() {
+                // The reserve of a full disk is not for statistics. The tracker keeps them meanwhile.
+                continue;
+            }
             let changes = tracker.changes(&self.raft.tables(), now_ms);
             let store = async |Change { write, receipt }| (self.raft.write(write).await, receipt);
             for (outcome, receipt) in join_all(changes.into_iter().map(store)).await {

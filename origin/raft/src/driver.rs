@@ -276,9 +276,13 @@ impl Driver {
         match input {
             Input::Peer {
                 from,
+                space,
                 messages,
                 fault,
-            } => self.handle_peer_messages(from, messages, &fault),
+            } => {
+                self.member.handle_space(from, space);
+                self.handle_peer_messages(from, messages, &fault);
+            }
             Input::Snapshot {
                 from,
                 message,
@@ -387,6 +391,7 @@ impl Driver {
     }
 
     fn handle_outputs(&mut self) {
+        self.raft.spaces().publish(&self.member);
         let now = now();
         while let Some(output) = self.member.poll_output() {
             match output {

@@ -9,6 +9,7 @@ use ledger::Ledger;
 use ledger::effect::StreamState;
 use ledger::tables::Tables;
 use ledger::watchers::AttachId;
+use member::space::Space;
 use member::{Snapshot, State};
 use model::{LogIndex, NodeId, StreamKey};
 use node::origins::{Client, Origin};
@@ -19,6 +20,7 @@ use super::expulsion::REMOVED;
 use super::peers::AddressBook;
 use super::queue::Queue;
 use super::rivals::Rivals;
+use super::space::Spaces;
 use super::storage::DiskFault;
 use super::tables::{Answer, Question, Update};
 
@@ -30,6 +32,7 @@ pub enum Input {
     /// Messages of another origin.
     Peer {
         from: NodeId,
+        space: Space,
         messages: Vec<Bytes>,
         /// Takes the reason if a message is refused. The stream then ends.
         fault: mpsc::Sender<Status>,
@@ -179,6 +182,7 @@ struct Inner {
     client: Client,
     rivals: Rivals,
     rooms_wanted: Notify,
+    spaces: Spaces,
 }
 
 impl RaftHandle {
@@ -206,6 +210,7 @@ impl RaftHandle {
             client,
             rivals: Rivals::default(),
             rooms_wanted: Notify::new(),
+            spaces: Spaces::default(),
         }))
     }
 
@@ -240,6 +245,10 @@ impl RaftHandle {
     /// The signal that an edge waits for increments, appends and presence to be enabled.
     pub(super) fn rooms_wanted(&self) -> &Notify {
         &self.0.rooms_wanted
+    }
+
+    pub(super) fn spaces(&self) -> &Spaces {
+        &self.0.spaces
     }
 
     /// A new number for an attachment.

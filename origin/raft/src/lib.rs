@@ -34,6 +34,7 @@ mod report;
 pub mod restore;
 mod rivals;
 pub mod settings;
+mod space;
 mod storage;
 mod tables;
 mod traces;
@@ -56,6 +57,7 @@ pub use changes::unix_seconds;
 pub use commits::Commits;
 pub use founding::{Discovery, ask};
 pub use handle::{Change, Changed, Input, RaftHandle, Refused, Stage};
+pub use ledger::Shortage;
 pub use peers::AddressBook;
 pub use queue::{Queue, QueueEnd};
 pub use storage::DiskFault;
@@ -315,6 +317,7 @@ impl RaftTask {
         setup.consensus.tick = self.times.heartbeat / 2;
         setup.edge_lease = self.times.edge_lease;
         setup.snapshot_entries = self.times.snapshot_entries;
+        setup.memory = node::budget::Budget::of_process(0).figures().limit;
         let member = Member::new(setup, restored, node::clock::now()).map_err(Error::Restore)?;
 
         let (inputs, inputs_in) = mpsc::channel(INPUTS);
@@ -332,7 +335,13 @@ impl RaftTask {
         // The log has the address with which it became a member, which may be none.
         raft.addresses().set_reported(node, raft.address());
         let (client, addresses) = (raft.client().clone(), raft.addresses().clone());
-        let peers = peers::Peers::new(local, client, addresses, sent);
+        let peers = peers::Peers::new(
+            local,
+            client,
+            addresses,
+            raft.spaces().to_send.subscribe(),
+            sent,
+        );
         raft.enter(Stage::Running {
             node,
             stamp,

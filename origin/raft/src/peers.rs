@@ -16,12 +16,14 @@ use fabric::limits::SNAPSHOT_PIECE_BYTES;
 use fabric::v1::raft_client::RaftClient;
 use fabric::v1::{RaftBatch, RaftHello, SnapshotHead, SnapshotPiece};
 use member::Snapshot;
+use member::space::Space;
 use model::NodeId;
 use node::failure::Failure;
 use node::link::{Address, Backoff, Reconnect};
 use node::metrics::Timed;
 use node::origins::Client;
 use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
@@ -181,6 +183,7 @@ pub(crate) struct Peers {
     local: LocalOrigin,
     client: Client,
     addresses: AddressBook,
+    space: watch::Receiver<Space>,
     streams: BTreeMap<NodeId, Peer>,
     sent: tokio::sync::mpsc::UnboundedSender<SnapshotSent>,
 }
@@ -207,12 +210,14 @@ impl Peers {
         local: LocalOrigin,
         client: Client,
         addresses: AddressBook,
+        space: watch::Receiver<Space>,
         sent: tokio::sync::mpsc::UnboundedSender<SnapshotSent>,
     ) -> Self {
         Self {
             local,
             client,
             addresses,
+            space,
             streams: BTreeMap::new(),
             sent,
         }
@@ -288,6 +293,7 @@ impl Peers {
                 self.client.clone(),
                 to,
                 hello,
+                self.space.clone(),
                 queue.clone(),
             );
             Peer {
@@ -305,6 +311,7 @@ async fn keep_open(
     client: Client,
     to: NodeId,
     hello: RaftHello,
+    space: watch::Receiver<Space>,
     queue: Queue,
 ) {
     let reconnect = Reconnect {
@@ -325,9 +332,9 @@ async fn keep_open(
         }
     };
     let serve = |channel| {
-        let (hello, queue) = (hello.clone(), queue.clone());
+        let (hello, space, queue) = (hello.clone(), space.clone(), queue.clone());
         async move {
-            let result = exchange(channel, hello, queue.clone()).await;
+            let result = exchange(channel, hello, space, queue.clone()).await;
             queue.clear();
             result
         }
@@ -336,25 +343,34 @@ async fn keep_open(
 }
 
 /// Sends the queue's messages until the stream ends.
-async fn exchange(channel: Timed<Channel>, hello: RaftHello, queue: Queue) -> Result<(), Failure> {
+async fn exchange(
+    channel: Timed<Channel>,
+    hello: RaftHello,
+    space: watch::Receiver<Space>,
+    queue: Queue,
+) -> Result<(), Failure> {
     let mut client = RaftClient::new(channel)
         .max_decoding_message_size(GRPC_MESSAGE_MAX)
         .max_encoding_message_size(GRPC_MESSAGE_MAX);
     let hello = RaftBatch {
         hello: Some(hello),
-        messages: Vec::new(),
+        ..RaftBatch::default()
     };
-    let batches = futures_util::stream::unfold((Some(hello), queue), |(hello, queue)| async {
-        if let Some(hello) = hello {
-            return Some((hello, (None, queue)));
-        }
+    let batches = futures_util::stream::unfold((queue, space), |(queue, space)| async {
         let messages = queue.next().await?.ok()?;
+        let Space {
+            memory,
+            is_disk_short,
+        } = *space.borrow();
         let batch = RaftBatch {
             hello: None,
             messages,
+            memory,
+            is_disk_short,
         };
-        Some((batch, (None, queue)))
+        Some((batch, (queue, space)))
     });
+    let batches = tokio_stream::once(hello).chain(batches);
     match client.exchange(batches).await {
         Ok(_) => Ok(()),
         Err(status) => Err(format!("{:?}: {}", status.code(), status.message()).into()),

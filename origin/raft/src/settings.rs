@@ -91,6 +91,7 @@ impl RaftHandle {
             Ok(())
         };
         self.transact(sweep).await?;
+        let _turn = self.admit_upload(file.len()).await?;
         let writes = upload.chunks(file);
         let writes = writes.map(|(key, chunk)| Write::new(&key, LogIndex(0), Some(&chunk)));
         let writes = Vec::from_iter(writes.map(|it| node::task::boxed(self.write(it))));

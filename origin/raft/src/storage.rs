@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use member::disk::{FAILING_FOR, Watch, Writes, can_be_replaced};
 use model::NodeId;
+use node::link::Address;
 use tonic::Status;
 
 use super::handle::RaftHandle;
@@ -13,6 +14,9 @@ use crate::log;
 
 /// How often an origin that cannot write asks whether the others can go on without it.
 const ASK_EVERY: Duration = Duration::from_secs(1);
+
+/// How long the other origins have to say whether their disks are the reason for a timeout.
+const REASON_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The beginning of the message with which changes are refused.
 const UNWRITABLE: &str = "the Raft log cannot be written";
@@ -88,10 +92,9 @@ impl Storage {
         let (writes, why) = match (outage, &self.failure) {
             (Some(_), Some(error)) => (Writes::None, node::process::chain(error)),
             (Some(_), None) => (Writes::None, "the disk does not answer".to_owned()),
-            // In a cluster, the origin writes until its reserve is used up, and then leaves.
-            (None, _) if self.is_reserve_low && is_alone => (
+            (None, _) if self.is_reserve_low => (
                 Writes::Essential,
-                "the disk is full, and less than half of the log's reserve is left".to_owned(),
+                "the disk is full, and the log uses its reserve".to_owned(),
             ),
             (None, _) => return None,
         };
@@ -126,6 +129,27 @@ pub(super) async fn until_replaceable(raft: &RaftHandle) {
         }
         tokio::time::sleep(ASK_EVERY).await;
     }
+}
+
+/// The error for a question that the Raft log has not answered in time. Origins that cannot write seem to be absent, so it names their
+/// disks if they are the reason.
+pub(super) async fn why_undecided(raft: &RaftHandle) -> Status {
+    if let Some(fault) = raft.outage().filter(|fault| !fault.is_alone) {
+        return fault.refusal();
+    }
+    let ask = async |(_, name, address): (NodeId, String, Option<Address>)| {
+        let address = address.filter(|_| name != raft.name())?;
+        let status = tokio::time::timeout(REASON_TIMEOUT, founding::ask(&address, raft)).await;
+        status.ok()??.unwritable.then_some(name)
+    };
+    let answers = join_all(raft.addresses().members().into_iter().map(ask)).await;
+    let names = Vec::from_iter(answers.into_iter().flatten()).join(" and ");
+    if names.is_empty() {
+        return Status::unavailable("no majority of the origins answers");
+    }
+    Status::unavailable(format!(
+        "{UNWRITABLE}: the disk is full or fails at {names}; the change may still be applied when it works again"
+    ))
 }
 
 async fn others_can_go_on(raft: &RaftHandle) -> bool {

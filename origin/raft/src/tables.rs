@@ -14,7 +14,7 @@ use tonic::Status;
 use tracing::info;
 
 use super::handle::{Input, RaftHandle, shutting_down};
-use super::{DiskFault, Leadership};
+use super::{DiskFault, Leadership, storage};
 
 /// How long the log may take for a read barrier or a write: longer than an election.
 pub(super) const LOG_TIMEOUT: Duration = Duration::from_secs(3);
@@ -207,6 +207,7 @@ impl RaftHandle {
 
     /// Returns false after a conflict.
     pub(super) async fn ask_to_write(&self, question: Question) -> Result<bool, Status> {
+        self.admit_rows(&question)?;
         match self.ask_log(question).await? {
             Answer::Written(Outcome::Done) => Ok(true),
             Answer::Written(Outcome::Full) => Err(Status::resource_exhausted(
@@ -287,11 +288,11 @@ impl RaftHandle {
                 }
             }
         };
-        let answer = tokio::time::timeout(LOG_TIMEOUT, asked).await;
-        answer.unwrap_or_else(|_| {
-            check_disk(DiskFault::undecided)?;
-            Err(Status::unavailable("no majority of the origins answers"))
-        })
+        if let Ok(answer) = tokio::time::timeout(LOG_TIMEOUT, asked).await {
+            return answer;
+        }
+        check_disk(DiskFault::undecided)?;
+        Err(node::task::boxed(storage::why_undecided(self)).await)
     }
 
     /// Sends the Raft log a question that needs no answer. The question is dropped while the Raft log is busy.

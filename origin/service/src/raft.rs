@@ -5,6 +5,7 @@ use fabric::limits::{LEDGER_MESSAGES_MAX, SNAPSHOT_BYTES_MAX, SNAPSHOT_PIECE_BYT
 use fabric::v1::raft_server::{Raft, RaftServer};
 use fabric::v1::{RaftBatch, RaftHello, RaftTaken, SnapshotPiece, SnapshotTaken};
 use member::State;
+use member::space::Space;
 use model::NodeId;
 use tokio::sync::{mpsc, oneshot};
 use tonic::{Request, Response, Status, Streaming};
@@ -122,11 +123,16 @@ impl Raft for Service {
                     "a second hello, or too many messages in one batch",
                 ));
             }
+            let space = Space {
+                memory: batch.memory,
+                is_disk_short: batch.is_disk_short,
+            };
             let messages = batch.messages;
             let fault = fault.clone();
             self.raft
                 .send(Input::Peer {
                     from,
+                    space,
                     messages,
                     fault,
                 })

@@ -69,10 +69,18 @@ impl Shared for Service {
             // It fails if this origin has ended.
             let _ = raft.send(Input::Detach { attach }).await;
         });
-        let attachment = Attachment { queue };
-        let messages = futures_util::stream::unfold(attachment, |attachment| async {
-            let next = attachment.queue.next().await?;
-            Some((next.map(|messages| ToReplica { messages }), attachment))
+        let state = (Attachment { queue }, self.raft.shortage());
+        let messages = futures_util::stream::unfold(state, |(attachment, mut shortage)| async {
+            let next = tokio::select! {
+                next = attachment.queue.next() => next?,
+                Ok(()) = shortage.changed() => Ok(Vec::new()),
+            };
+            let number = shortage.borrow_and_update().number();
+            let batch = next.map(|messages| ToReplica {
+                messages,
+                shortage: number,
+            });
+            Some((batch, (attachment, shortage)))
         });
         Ok(slot.respond(messages))
     }

@@ -93,7 +93,7 @@ async fn exchange(cluster: &Cluster, address: &Address) -> Result<(), Status> {
             name: "origin-9".into(),
             address: address.to_string(),
         }),
-        messages: Vec::new(),
+        ..v1::RaftBatch::default()
     };
     let mut client = RaftClient::new(unannounced(cluster));
     client.exchange(tokio_stream::once(hello)).await.map(drop)

@@ -55,7 +55,7 @@ pub(super) enum AttachEvent {
     /// The edge is attached: it must introduce itself.
     Open,
     /// Messages of the origin.
-    Received(Vec<Bytes>),
+    Received(v1::ToReplica),
     /// The stream is over.
     Broken,
 }
@@ -71,7 +71,7 @@ pub(super) struct Attach {
 /// An event of the connection. Those of a former one come before [`Event::Open`].
 enum Event {
     Open(Attachment),
-    Received(Vec<Bytes>),
+    Received(v1::ToReplica),
     Broken,
 }
 
@@ -125,7 +125,7 @@ impl Attach {
                     }
                     // The edge has left this origin.
                     _ if self.current.is_none() => {}
-                    Event::Received(messages) => return AttachEvent::Received(messages),
+                    Event::Received(batch) => return AttachEvent::Received(batch),
                     Event::Broken => return AttachEvent::Broken,
                 },
                 () = room(out), if !ready.is_empty() => {}
@@ -246,9 +246,7 @@ async fn serve(stream: Stream, events: &mpsc::Sender<Event>) -> Result<(), Failu
             message = incoming.message() => message,
         };
         match message {
-            Ok(Some(v1::ToReplica { messages })) => {
-                events.send(Event::Received(messages)).await?;
-            }
+            Ok(Some(batch)) => events.send(Event::Received(batch)).await?,
             Ok(None) => break Ok(()),
             Err(status) => break Err(status.into()),
         }
@@ -292,6 +290,7 @@ mod tests {
             tokio::spawn(async move {
                 let say = |text: Bytes| {
                     Ok(v1::ToReplica {
+                        shortage: 0,
                         messages: vec![text],
                     })
                 };
@@ -340,8 +339,8 @@ mod tests {
             match attach.next_event(ready).await {
                 AttachEvent::Open => {}
                 AttachEvent::Broken => attach.leave(),
-                AttachEvent::Received(messages) => {
-                    return String::from_utf8_lossy(&messages.concat()).into_owned();
+                AttachEvent::Received(batch) => {
+                    return String::from_utf8_lossy(&batch.messages.concat()).into_owned();
                 }
             }
         }

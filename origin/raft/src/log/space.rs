@@ -29,9 +29,9 @@ impl Log {
         self.reserved() + self.step_bytes() < self.reserve_bytes()
     }
 
-    /// Whether less than half of the reserve is left.
+    /// Whether an eighth of the reserve is used. The rest must also take the entries that are under way by then.
     pub(super) const fn is_reserve_low(&self) -> bool {
-        self.reserved() < self.reserve_bytes() / 2
+        self.reserved() < self.reserve_bytes() / 8 * 7
     }
 
     /// Fills the reserve, as far as the disk has room.

@@ -213,11 +213,11 @@ codes! {
         /// [another cluster](docs/storage.md#files-of-other-servers) uses the recording folder or the bucket's
         /// prefix.
         StoreShared "store_shared" Warning "Give each cluster its own folder or prefix. If the other cluster is gone for good, remove its marker from the bucket.",
-        /// A disk will be full within `problems.disk`, or is nearly full.
-        DiskLow "disk_low" Warning "Free space, enlarge the disk, or set record.max_age or record.max_size.",
+        /// A disk will be full within `problems.disk`, or is nearly full. Or the recordings are near `record.max_size`.
+        DiskLow "disk_low" Warning "Free space, enlarge the disk, raise record.max_size, or set record.max_age.",
         /// The free space is less than `record.keep_free` on the disk of the recordings, or less than 128 MiB on the
-        /// disk of the Raft log.
-        DiskFull "disk_full" Critical "Free space, enlarge the disk, or delete recordings.",
+        /// disk of the Raft log. Or the recordings have reached `record.max_size`.
+        DiskFull "disk_full" Critical "Delete recordings, enlarge the disk, or raise record.max_size.",
         /// No file can be created in the recording folder or the data folder. The origin is not ready.
         DiskUnwritable "disk_unwritable" Critical "Mount the disk for writing, give the server's user write permission, or free inodes.",
         /// The data folder or the recording folder was removed, replaced or unmounted.
@@ -249,7 +249,7 @@ codes! {
         OriginBehind "origin_behind" Warning "Check the disk and the network of this origin.",
         /// An edge is not ready, usually because it reaches no origin.
         NoOrigin "no_origin" Critical "Check the origins, the edge's setting origins, the link secret, and the network between the edge and the origins.",
-        /// The [memory budget](docs/reference/limits.md#the-memory-budget) of a node refuses viewers.
+        /// The [memory budget](docs/reference/limits.md#the-memory-budget) of a node refuses viewers, or shared objects have used their share of an origin's memory.
         MemoryShort "memory_short" Warning "Give the node more memory, or add edges. If one address holds most of it and is no proxy or school of yours, ban it.",
         /// A node's clock differs from the origins' by 5 s or more.
         ClockSkew "clock_skew" Warning "Synchronize the clocks of all nodes with NTP.",

@@ -92,6 +92,7 @@ use crate::edge;
 use crate::effect::StreamState;
 use crate::name::LogName;
 use crate::room::Operation;
+use crate::shortage::Shortage;
 use crate::wire::ToEdge;
 use barriers::Barriers;
 use departed::Departed;
@@ -149,6 +150,7 @@ pub struct Replica {
     recalls: following::Recalls,
     /// The followers have been sent [`Mark::Stalled`].
     is_stalled: bool,
+    shortage: Shortage,
 }
 
 /// How the edge is attached.
@@ -215,6 +217,7 @@ impl Replica {
             operations: operations::Operations::default(),
             recalls: following::Recalls::default(),
             is_stalled: false,
+            shortage: Shortage::None,
             uses_waiting: 0,
             uses_asked: 0,
             barriers: Barriers::default(),
@@ -281,6 +284,13 @@ impl Replica {
     pub fn handle_attached_link(&mut self, now: Instant) {
         self.handle_detached(now);
         self.attach(false, now);
+    }
+
+    /// The origin says what the cluster lacks. Operations that are not proposed yet are refused when a shortage begins.
+    pub fn set_shortage(&mut self, shortage: Shortage) {
+        if std::mem::replace(&mut self.shortage, shortage) < shortage {
+            self.refuse_queued_operations();
+        }
     }
 
     /// The link to the origin has ended.

@@ -125,6 +125,12 @@ impl Write {
             }),
         }
     }
+
+    /// Whether the write makes a row that did not exist.
+    #[must_use]
+    pub const fn adds_row(&self) -> bool {
+        self.version.0 == 0 && self.value.is_some()
+    }
 }
 
 impl Path {

@@ -6,8 +6,6 @@
 
 use std::time::{Duration, Instant};
 
-use ledger::{Command, Request, object};
-
 /// A write that takes this long counts as hanging. Requests wait about as long for the log.
 pub const HANGING_AFTER: Duration = Duration::from_secs(3);
 
@@ -18,46 +16,16 @@ pub const FAILING_FOR: Duration = Duration::from_secs(1);
 /// The longest time that counts between two checks. There is a check at every tick.
 const CHECK_MAX: Duration = Duration::from_secs(1);
 
-/// The commands that a member proposes.
+/// The entries that the disk of a member takes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Writes {
     /// The disk works.
     #[default]
     All,
-    /// Space is short. Changes of shared objects are dropped, because clients could use up the rest in seconds.
+    /// The disk is full, and the log lives on its reserve. See [`crate::space`].
     Essential,
     /// The disk fails or hangs.
     None,
-}
-
-impl Writes {
-    /// Whether an encoded command is proposed.
-    pub(crate) fn admits(self, command: &[u8]) -> bool {
-        match self {
-            Self::All => true,
-            Self::Essential => !matches!(
-                Command::decode(command),
-                Ok(Command::Propose(proposal)) if is_of_a_client(&proposal.request)
-            ),
-            Self::None => false,
-        }
-    }
-}
-
-/// Whether a request belongs to the session of a client. A session's requests are dropped all or not at all: any one after a
-/// dropped one would be written only to be refused as out of order.
-const fn is_of_a_client(request: &Request) -> bool {
-    match request {
-        Request::Object(
-            object::Request::Open { .. }
-            | object::Request::Watch { .. }
-            | object::Request::Close { .. },
-        )
-        | Request::Edge(_)
-        | Request::Claim(_)
-        | Request::Room(_) => false,
-        Request::Object(_) | Request::Fenced { .. } | Request::Void | Request::Home { .. } => true,
-    }
 }
 
 /// Why the log cannot be written.

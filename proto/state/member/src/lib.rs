@@ -50,6 +50,7 @@ pub mod about;
 pub mod disk;
 pub mod limits;
 pub mod rivals;
+pub mod space;
 
 mod error;
 mod freshness;

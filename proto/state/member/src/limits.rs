@@ -23,6 +23,23 @@ pub const TAIL_PART: usize = 8;
 /// start.
 pub const SAVED_PART: usize = 4;
 
+/// Memory that the program needs without any state.
+pub const PROGRAM_BYTES: u64 = 128 << 20;
+
+/// Shared objects get one part in so many of an origin's remaining memory. Posters, deployments and the state of scripts are accepted
+/// until the tables have as much, and channels, keys and links until the tables have half as much again. The origin with the least
+/// memory sets these shares for the cluster.
+pub const SHARE_PARTS: u64 = 8;
+
+/// The least size of such a share.
+pub const SHARE_BYTES_MIN: u64 = 4 << 20;
+
+/// Bytes that an object takes in memory besides its slots, about.
+pub const OBJECT_COST: usize = 512;
+
+/// Bytes that the session of a client takes in memory, about.
+pub const SESSION_COST: usize = 256;
+
 /// Edges in one list of contacts: as many as one origin can have attached.
 pub const CONTACTS_MAX: usize = 16 * 1024;
 

@@ -3,6 +3,7 @@
 mod drain;
 mod periodic;
 mod saving;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -22,6 +23,7 @@ use crate::freshness::Freshness;
 use crate::limits::{SAVE_AFTER_START, SAVE_AGAIN};
 use crate::output::{Output, Restored, Setup, Status};
 use crate::peer::{self, Kind, Stamps};
+use crate::space::Space;
 use crate::state::State;
 
 /// Distinguishes the reads of the shell from those of edges and of [`Freshness`].
@@ -54,6 +56,10 @@ pub struct Member {
     /// A state is saved at this time, however little was applied.
     save_by: Instant,
     writes: Writes,
+    /// Whether the log used its reserve when it could last be written.
+    is_disk_short: bool,
+    /// What the other members have sent last.
+    spaces: BTreeMap<NodeId, Space>,
     /// Members that are being sent a state, and when it is given up.
     sending: BTreeMap<NodeId, Instant>,
     leads: bool,
@@ -106,6 +112,8 @@ impl Member {
             save_after: now,
             save_by: now + SAVE_AFTER_START,
             writes: Writes::All,
+            is_disk_short: false,
+            spaces: BTreeMap::new(),
             sending: BTreeMap::new(),
             leads: false,
             next_contacts: now + setup.contacts_every,
@@ -248,6 +256,9 @@ impl Member {
 
     /// Sets which commands the disk takes. Others are lost, as commands may be.
     pub fn set_writes(&mut self, writes: Writes) {
+        if writes != Writes::None {
+            self.is_disk_short = writes == Writes::Essential;
+        }
         if std::mem::replace(&mut self.writes, writes) != writes {
             self.announce_leader(self.node.role().2);
             self.drain();

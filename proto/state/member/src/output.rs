@@ -29,6 +29,8 @@ pub struct Setup {
     pub snapshot_bytes: u64,
     /// Entries that are kept after the state was saved, for members that are slightly behind.
     pub tail_entries: u64,
+    /// See [`Space::memory`](crate::space::Space::memory).
+    pub memory: u64,
 }
 
 impl Setup {
@@ -43,6 +45,7 @@ impl Setup {
             snapshot_entries: 100_000,
             snapshot_bytes: 64 << 20,
             tail_entries: 10_000,
+            memory: 0,
         }
     }
 }

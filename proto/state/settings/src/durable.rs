@@ -70,7 +70,7 @@ impl Schema for Object {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Superseded;
 
-/// The objects of all instances would exceed [`CLUSTER_BYTES_MAX`].
+/// The objects of all instances would exceed [`CLUSTER_BYTES_MAX`], or the memory of an origin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Full;
 
@@ -178,17 +178,23 @@ impl Store {
     }
 
     /// Replaces objects, all or none; `None` is an empty one. `used` is the [`bytes`] of the cluster, which this updates.
+    /// The objects may grow by `room` bytes at most.
     ///
     /// # Errors
     /// The objects grow, and the cluster has no room for that.
-    pub fn set(&mut self, changes: &[(u64, Option<Bytes>)], used: &mut usize) -> Result<(), Full> {
+    pub fn set(
+        &mut self,
+        changes: &[(u64, Option<Bytes>)],
+        used: &mut usize,
+        room: usize,
+    ) -> Result<(), Full> {
         let cost = |object: Option<&Bytes>| {
             object.map_or(0, |it| self.instance.len() + it.len() + ROW_COST)
         };
         let before: usize = changes.iter().map(|it| cost(self.get(it.0))).sum();
         let after: usize = changes.iter().map(|it| cost(it.1.as_ref())).sum();
         let total = (*used + after).saturating_sub(before);
-        if after > before && total > CLUSTER_BYTES_MAX {
+        if after > before && (total > CLUSTER_BYTES_MAX || after - before > room) {
             return Err(Full);
         }
         *used = total;

@@ -217,8 +217,8 @@ fn on_a_full_disk_a_snapshot_is_given_up_and_entries_use_the_reserve() {
     assert!(matches!(told.blocking_recv(), Some(Done::Unsaved { .. })));
     let names = disk.names().unwrap();
     assert!(!names.iter().any(|it| it.contains("snapshot")), "{names:?}");
-    // Eleven frames of 49 bytes are more than half of the reserve.
-    for ticket in 1..=11 {
+    // Three frames of 49 bytes are more than an eighth of the reserve.
+    for ticket in 1..=3 {
         let write = write(ticket);
         worker.submit(Job::Write { ticket, write });
         assert!(matches!(told.blocking_recv(), Some(Done::Written { .. })));

@@ -12,6 +12,7 @@ use crate::limits::{
     LOCK_QUEUE_BYTES_MAX, LOCK_QUEUE_MAX, OBJECT_BYTES_MAX, OBJECTS_MAX, PRESENCE_BYTES_MAX,
     PRESENT_MAX, SLOTS_MAX, TOTAL_BYTES_MAX, VALUE_BYTES_MAX,
 };
+use crate::shortage::{Shortage, may_grow};
 
 /// Bytes of a command besides the client's: names, numbers, a trace.
 const COMMAND_OVERHEAD: usize = 4096;
@@ -78,6 +79,12 @@ pub(super) fn of_session(session: &Session) -> Option<Reached> {
         "bytes of a client's unanswered requests",
         limits::REQUEST_BYTES_MAX,
     ))
+}
+
+/// The shortage that keeps a request out of the Raft log.
+pub(super) fn of_shortage(shortage: Shortage, what: &Content) -> Option<Reached> {
+    let may_grow = matches!(what, Content::Write { ops, .. } if may_grow(ops));
+    shortage.refuses(may_grow).then(|| (shortage.why(), 0))
 }
 
 /// The limit for which the ledger would not accept the request.

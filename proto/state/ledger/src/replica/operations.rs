@@ -125,6 +125,10 @@ impl Replica {
         let Some(member) = member.filter(|member| member.keys.contains(&key)) else {
             return self.answer_operation(who, call, key, Operated::NotSubscribed);
         };
+        if self.shortage.refuses(operation.action.may_grow()) {
+            let why = self.shortage.why().to_owned();
+            return self.answer_operation(who, call, key, Operated::Full(why));
+        }
         if self.operations.bytes >= limits::OPERATION_BYTES_MAX {
             let what = "bytes of an edge's unanswered operations";
             let why = limited::text((what, limits::OPERATION_BYTES_MAX));
@@ -362,6 +366,11 @@ impl Replica {
             self.probe();
         }
         self.pump_operations(now);
+    }
+
+    /// Refuses all operations of clients that were not proposed.
+    pub(super) fn refuse_queued_operations(&mut self) {
+        self.refuse_operations(|_| true);
     }
 
     /// Refuses the oldest operations that were not proposed, up to the first one whose client does not satisfy `is_due`.

@@ -276,7 +276,9 @@ impl Replica {
         let Some(session) = self.sessions.get_mut(&id) else {
             return;
         };
-        let reached = limited::of_session(session).or_else(|| limited::of_request(&content));
+        let reached = limited::of_session(session)
+            .or_else(|| limited::of_request(&content))
+            .or_else(|| limited::of_shortage(self.shortage, &content));
         let status = if !access.write || !subscribed || content.sets_reserved_slot() {
             Some(ObjectStatus::NoWriteAccess)
         } else if reached.is_some() {

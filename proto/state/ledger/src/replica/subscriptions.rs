@@ -47,6 +47,8 @@ impl Replica {
             ))
         } else if is_known {
             None
+        } else if self.shortage.refuses_opening() {
+            Some((self.shortage.why(), 0))
         } else if !exists
             && (self.objects.len() + self.closing.len()).max(self.unopened.len()) >= held_max
         {

@@ -49,6 +49,17 @@ impl Transaction {
         Self { number, ..self }
     }
 
+    /// Whether the transaction adds more rows to these tables than it removes.
+    #[must_use]
+    pub fn adds_rows(&self, to: &[&str], tables: &Tables) -> bool {
+        let changes = self.changes.iter();
+        let counted = changes.filter(|(path, _)| to.contains(&path.table()));
+        let added = counted.map(|(path, value)| {
+            i64::from(value.is_some()) - i64::from(tables.rows.get(path).is_some())
+        });
+        added.sum::<i64>() > 0
+    }
+
     pub(crate) fn work_ns(&self) -> u64 {
         let rows = self.conditions.iter().map(|it| match it {
             Condition::Row { .. } => 1,

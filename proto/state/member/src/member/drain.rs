@@ -10,15 +10,18 @@ use model::LogIndex;
 
 use super::{Member, READ_MARK};
 use crate::about;
+use crate::disk::Writes;
 use crate::limits::{STATE_BYTES_PER_SECOND, STATE_PATIENCE, WAITING_BYTES_MAX, WAITING_MAX};
 use crate::output::Output;
 use crate::peer::Kind;
+use crate::space;
 use crate::state::State;
 
 impl Member {
     /// Queues a command. If there is no room it is lost, as commands may be.
     pub(super) fn queue(&mut self, command: Bytes) {
-        if self.writes.admits(&command)
+        if self.writes != Writes::None
+            && let Some(command) = space::admit(self.shortage(), command)
             && self.waiting.len() < WAITING_MAX
             && self.waiting_bytes + command.len() <= WAITING_BYTES_MAX
         {

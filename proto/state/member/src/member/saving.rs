@@ -9,8 +9,7 @@ use model::LogIndex;
 
 use super::Member;
 use crate::limits::{
-    READ_BYTES_PER_MS, READ_ROWS_PER_MS, REPLAY_MAX, SAVE_AGAIN, SAVE_EVERY, SAVED_PART,
-    TAIL_BYTES, TAIL_PART,
+    READ_BYTES_PER_MS, READ_ROWS_PER_MS, REPLAY_MAX, SAVE_AGAIN, SAVE_EVERY, SAVED_PART, TAIL_PART,
 };
 use crate::output::{Output, Setup};
 use crate::state::{Snapshot, State};
@@ -74,9 +73,11 @@ impl Member {
         let bytes = counts.object_bytes + self.ledger.tables().bytes();
         let read_ms =
             bytes / READ_BYTES_PER_MS + (counts.objects + counts.sessions) / READ_ROWS_PER_MS;
+        // A start holds these entries in memory.
+        let affordable = self.own_space().share() as u64 / 2;
         unsaved.is_due
             || unsaved.entries >= self.setup.snapshot_entries
-            || unsaved.bytes >= self.setup.snapshot_bytes.max(part)
+            || unsaved.bytes >= self.setup.snapshot_bytes.min(affordable).max(part)
             || unsaved.work >= REPLAY_MAX.max(Duration::from_millis(read_ms as u64))
     }
 
@@ -102,7 +103,7 @@ impl Member {
     /// Limits the bytes that are kept for members that are behind.
     pub(super) fn trim(&mut self) {
         let part = self.ledger.counts().object_bytes / TAIL_PART;
-        self.node.trim(TAIL_BYTES.max(part));
+        self.node.trim(self.own_space().tail_bytes().max(part));
     }
 
     pub(super) fn compact(&mut self, saved: LogIndex) {

@@ -6,6 +6,8 @@
     reason = "each test uses its own part of it"
 )]
 
+mod space;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::num::NonZeroU64;
 use std::time::{Duration, Instant};
@@ -194,11 +196,14 @@ impl Cluster {
         while let Some((from, to, message, contents)) = self.mail.pop_front() {
             let now = self.now;
             let lost = self.cut.contains(&from) || self.cut.contains(&to);
+            let sender = self.seats.get(&from).and_then(|seat| seat.member.as_ref());
+            let space = sender.map(Member::space_to_send).unwrap_or_default();
             let seat = self.seats.get_mut(&to).filter(|_| !lost);
             let member = seat.and_then(|seat| seat.member.as_mut());
             let arrived = member.is_some();
             let snapshot = contents.is_some();
             if let Some(member) = member {
+                member.handle_space(id(from), space);
                 let handled = match contents {
                     Some(contents) => {
                         let state = State::decode(&contents).unwrap();

@@ -53,7 +53,7 @@ impl Log {
 
 fn set(store: &mut Store, owner: u64, text: &str) {
     let object = Some(Bytes::from(text.to_owned()));
-    store.set(&[(owner, object)], &mut 0).unwrap();
+    store.set(&[(owner, object)], &mut 0, usize::MAX).unwrap();
 }
 
 #[test]
@@ -121,7 +121,13 @@ fn a_full_cluster_takes_only_changes_that_do_not_grow() {
     let mut store = Log::default().begin("chat/a", start());
     set(&mut store, APPLICATION, "abc");
     let mut used = CLUSTER_BYTES_MAX;
-    let mut change = |text| store.set(&[(APPLICATION, Some(Bytes::from(text)))], &mut used);
+    let mut change = |text| {
+        store.set(
+            &[(APPLICATION, Some(Bytes::from(text)))],
+            &mut used,
+            usize::MAX,
+        )
+    };
     let outcomes = ["abcd", "xyz", "x", "xyz", "wxyz"].map(&mut change);
     assert_eq!(outcomes, [Err(Full), Ok(()), Ok(()), Ok(()), Err(Full)]);
     assert_eq!(store.get(APPLICATION).unwrap(), "xyz");
