@@ -75,19 +75,14 @@ def test_no_origin_admits_the_node_of_a_stranger(site: Site, stranger: Terminal)
         assert "what=grpc" not in site.edge().said()
         return
     origin = site.nodes["origin"]
-    link = origin.at("grpc")
-    assert stranger.run("cluster", "status", "--origin", link).returncode != 0
+    # The edge has a secret of its own making. All nodes and `selvage cluster` pass the same admission.
     edge = site.spawn(["edge", "--id", "eve"], stranger)
-    joining = site.spawn(["origin", "--id", "origin-7", "--join", link], stranger)
-    joining.at("grpc")
-    # The stranger has the token of this edge, which then waits in vain for an origin.
-    done = stranger.run("key", "new", "eve", "--admin", edge.at("admin"))
-    assert done.returncode != 0 and "token" not in done.stderr, done.stderr
-    assert "refused a node's connection" in origin.said()
-    nodes = operate(site, "nodes")
-    assert "eve" not in (nodes + operate(site, "key", "list")).split() and "origin-7" not in nodes
-    for node in (edge, joining):
-        node.process.kill()
+    until(lambda: "refused a node's connection" in origin.said() or "link to origin is up" in edge.said())
+    assert "link to origin is up" not in edge.said()
+    assert "eve" not in operate(site, "nodes").split()
+    edge.process.kill()
+    without_secret = Terminal(site.folder("elsewhere"))
+    assert without_secret.run("cluster", "status", "--origin", origin.at("grpc")).returncode != 0
 
 
 def test_a_stranger_behind_a_local_proxy_neither_publishes_nor_writes(site: Site, stranger: Terminal) -> None:

@@ -169,7 +169,7 @@ def test_pods_are_unprivileged(case):
     test = render(values_of(case), chart=chart.seeing("new")).one("Pod")
     for name, pod in (render(values_of(case)).pods() | {"test": test}).items():
         spec = pod["spec"]
-        assert spec["automountServiceAccountToken"] is ("-publish-key-" in name), name
+        assert spec["automountServiceAccountToken"] is bool(re.search("-(publish-key|link-secret|admin-token)-", name)), name
         assert spec["securityContext"]["runAsNonRoot"] is True, name
         assert spec["securityContext"]["seccompProfile"] == {"type": "RuntimeDefault"}, name
         for container in spec["containers"] + spec.get("initContainers", []):
