@@ -149,7 +149,7 @@ impl Recorder {
         };
         let repair = Repair::start(setup, &mut tasks);
         let former_rules = config.record.rules_for_undecided().unwrap_or_default();
-        let deciding = capture::undecided::decide_all(raft.clone(), former_rules);
+        let deciding = capture::undecided::decide_all(raft.clone(), former_rules.clone());
         tasks.spawn(node::task::boxed(deciding));
         let remote = bucket.map(|bucket| {
             let uploading = Uploading::start(
@@ -182,7 +182,11 @@ impl Recorder {
             output: hub.links().number_output(),
             on_request: config.record.on_request,
             rules: rules.clone(),
-            orders: Orders::open(raft.clone(), config.folder().join("record-orders"))?,
+            orders: Orders::open(
+                raft.clone(),
+                config.folder().join("record-orders"),
+                former_rules,
+            )?,
             broadcasts: Broadcasts::new(raft.clone(), hub.clone(), folder.clone(), gap_ms),
             has_started: watch::Sender::default(),
             notes: notes.downgrade(),

@@ -29,10 +29,9 @@ fn origin(launch: &Launch, folder: &Path, config: &str) -> (Process, Api) {
     (process, api)
 }
 
-/// Waits until a channel says whether it is recorded.
 #[track_caller]
-fn until_records(api: &Api, channel: &str, is_on: bool) {
-    api.until(&format!("/channels/{channel}"), |it| it["record"] == is_on);
+fn records(api: &Api, channel: &str) -> bool {
+    api.must(&format!("GET /channels/{channel}"))["record"] == true
 }
 
 #[test]
@@ -46,7 +45,7 @@ fn a_cluster_with_other_settings_records_a_channel_and_lets_its_players_wait() {
     let edge = Node::edge(1, &[origin.listening("origin-0", "grpc")], &[]);
     until("the edge is ready", SOON, || edge.is_ready());
     let url = |name: &str| format!("rtmp://{}/live/{name}", edge.addr);
-    assert_eq!(api.must("GET /channels/main")["record"], true);
+    assert!(records(&api, "main"));
     publish_once_fast(Fixture::H264, &url(&key))
         .wait(PLAYER)
         .well("ffmpeg");
@@ -61,7 +60,7 @@ fn a_cluster_with_other_settings_records_a_channel_and_lets_its_players_wait() {
     api.must(r#"POST /channels {"name":"quiet"}"#);
     origin.kill();
     let server = plan.start();
-    assert_eq!(server.api.must("GET /channels/quiet")["record"], false);
+    assert!(!records(&server.api, "quiet"));
 }
 
 #[test]
@@ -69,14 +68,22 @@ fn channels_of_the_previous_release_are_recorded_as_they_were() {
     let of_cluster = tempfile::tempdir().unwrap();
     let (mut earlier, api) = origin(&Launch::earlier(), of_cluster.path(), "");
     api.must(r#"POST /channels {"name":"main"}"#);
-    until_records(&api, "main", false);
+    assert!(!records(&api, "main"));
     earlier.kill();
     let of_server = Server::plan().launch(Launch::earlier()).start().stop();
 
     for (folder, is_on) in [(of_cluster.path(), false), (&of_server.folder, true)] {
-        let (_origin, api) = origin(&Launch::default(), folder, "");
+        let (mut first, api) = origin(&Launch::default(), folder, "");
         api.must(r#"POST /channels {"name":"new"}"#);
-        until_records(&api, "new", true);
-        until_records(&api, "main", is_on);
+        assert!(records(&api, "new"));
+        assert_eq!(records(&api, "main"), is_on);
+        until("the setting is stored", SOON, || {
+            first.stderr().contains("recording setting")
+        });
+        first.kill();
+
+        let opposite = format!("record.streams = [{}]", if is_on { "" } else { "'*'" });
+        let (_second, api) = origin(&Launch::default(), folder, &opposite);
+        assert_eq!(records(&api, "main"), is_on);
     }
 }

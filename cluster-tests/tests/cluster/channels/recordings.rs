@@ -67,7 +67,8 @@ fn a_shorter_time_is_confirmed_and_moves_the_older_broadcasts_to_the_trash() {
         let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
         now > session["began"].as_u64().unwrap() + 1
     });
-    let words = format!("channel set choir --keep 1s --admin {}", api.addr);
+    let token = "--token-file selvage-data/admin.token";
+    let words = format!("channel set choir --keep 1s --admin {} {token}", api.addr);
 
     let program = selvage_cluster_tests::lab::process::selvage();
     let place = [folder.path().as_os_str(), program.get_program()].map(|it| it.to_str().unwrap());

@@ -196,9 +196,8 @@ impl Recorder {
 
     /// Whether a stream is recorded although its publisher does not ask for that.
     pub fn is_listed(&self, key: &StreamKey) -> bool {
-        let ordered = self.shared.orders.about(key);
-        ordered.unwrap_or_else(|| self.shared.rules.of(key).is_recorded)
-            && !self.shared.orders.is_rendition(key)
+        let setting = self.shared.orders.setting(key);
+        setting.unwrap_or_else(|| self.is_configured(key)) && !self.shared.orders.is_rendition(key)
     }
 
     /// How a publish is recorded whose client has asked for `wanted`; `None` if it is not recorded.

@@ -15,6 +15,7 @@ use settings::record::{self, Command};
 use tonic::Status;
 
 use crate::catalog::stream_named;
+use origin_config::Rules;
 use origin_raft::RaftHandle;
 
 /// Commands in one message.
@@ -24,6 +25,8 @@ const COMMANDS_MAX: usize = 1_000;
 pub(crate) struct Orders {
     raft: RaftHandle,
     path: PathBuf,
+    /// The rules for channels that are still [undecided](super::undecided).
+    former_rules: Rules,
     /// Those of the file, until the table has them.
     filed: Mutex<BTreeMap<StreamKey, Command>>,
     /// The recorder holds this lock while it follows a command. A command arrives by a call and through the Raft log at the same
@@ -33,7 +36,7 @@ pub(crate) struct Orders {
 
 impl Orders {
     /// The file need not exist.
-    pub(crate) fn open(raft: RaftHandle, path: PathBuf) -> io::Result<Self> {
+    pub(crate) fn open(raft: RaftHandle, path: PathBuf, former_rules: Rules) -> io::Result<Self> {
         let text = match fs::read_to_string(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
             text => text?,
@@ -42,6 +45,7 @@ impl Orders {
         Ok(Self {
             raft,
             path,
+            former_rules,
             filed,
             following: Mutex::default(),
         })
@@ -50,6 +54,16 @@ impl Orders {
     /// Whether a stream is recorded, if there is a command about it.
     pub(crate) fn about(&self, key: &StreamKey) -> Option<bool> {
         self.newest(key).map(|order| order.is_on)
+    }
+
+    /// Whether a stream is recorded, if a command or its channel says so.
+    pub(crate) fn setting(&self, key: &StreamKey) -> Option<bool> {
+        let initial = || record::initial(&self.raft.tables(), key);
+        let former = || {
+            self.has_channel(key)
+                .then(|| self.former_rules.of(key).is_recorded)
+        };
+        self.about(key).or_else(initial).or_else(former)
     }
 
     /// The command that applies to a stream.

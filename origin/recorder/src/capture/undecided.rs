@@ -9,6 +9,7 @@ use origin_config::Rules;
 use origin_raft::{RaftHandle, Update};
 use settings::channel::{Channel, ChannelName};
 use settings::record;
+use tracing::info;
 
 /// The pause after the Raft log has refused a decision, for example without a majority.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -19,14 +20,18 @@ pub(crate) async fn decide_all(raft: RaftHandle, rules: Rules) {
     loop {
         while let Some(name) = first_undecided(&raft) {
             let stream = name.stream();
+            let is_on = rules.of(&stream).is_recorded;
             let decide = |draft: &mut settings::Draft<'_>| {
                 if draft.get::<Channel>(name.as_str()).is_some() {
-                    record::decide(draft, &stream, rules.of(&stream).is_recorded);
+                    record::decide(draft, &stream, is_on);
                 }
                 Ok(())
             };
-            if raft.transact(decide).await.is_err() {
-                tokio::time::sleep(RETRY_PAUSE).await;
+            match raft.transact(decide).await {
+                Ok(()) => {
+                    info!(channel = %name, record = is_on, "stored a channel's recording setting");
+                }
+                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
             }
         }
         while let Update::Row(path) = updates.next().await {

@@ -267,6 +267,21 @@ fn links_are_refused_at_their_limit_and_previews_replace_the_oldest() {
 }
 
 #[test]
+fn the_initial_recording_setting_is_decided_once_and_is_no_command() {
+    let (mut log, stream) = (Log::migrated(), name("a").stream());
+    log.create("a", false);
+    for is_on in [false, true] {
+        let decided = log.transact(|draft| {
+            record::decide(draft, &stream, is_on);
+            Ok(())
+        });
+        decided.unwrap();
+        assert_eq!(record::initial(log.tables(), &stream), Some(false));
+        assert_eq!(record::of(log.tables(), &stream), None);
+    }
+}
+
+#[test]
 fn a_recording_command_outlasts_those_for_other_streams() {
     let mut log = Log::migrated();
     let stream = |number: u64| name(&format!("cam{number}")).stream();
