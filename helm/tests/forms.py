@@ -1,6 +1,6 @@
 """Starts each form of deployment with its defaults, as processes on this machine.
 
-The files of a form say what runs, with which variables and in which folder. Only ports, host names and paths are replaced."""
+The files of a form say what runs, with which variables and in which folder. Only addresses and paths are replaced."""
 
 import contextlib
 import dataclasses
@@ -87,7 +87,9 @@ class Site:
         variables["OTEL_SDK_DISABLED"] = "true"
         output = self.root / f"{role}-{secrets.token_hex(4)}.log"
         with output.open("w") as file:
-            process = subprocess.Popen([program(), *words], cwd=terminal.folder, env=variables, stdout=file, stderr=file)
+            process = subprocess.Popen(
+                [program(), *words], cwd=terminal.folder, env=variables, stdout=file, stderr=file
+            )
         self.stack.enter_context(process)
         self.stack.callback(process.kill)
         return Node(process, output)
@@ -158,7 +160,9 @@ def compose(site: Site) -> None:
         # Only a volume can be shared by two containers.
         folder = site.folder(mounts.get(service.get("working_dir"), role))
         terminal = Terminal(folder, service["environment"])
-        node = site.start([str(site.folder(mounts[word])) if word in mounts else word for word in service["command"]], terminal)
+        node = site.start(
+            [str(site.folder(mounts[word])) if word in mounts else word for word in service["command"]], terminal
+        )
         terminal.must(*service["healthcheck"]["test"][2:-1], node.at("http"))
         if role == "origin":
             site.operator = terminal

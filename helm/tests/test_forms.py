@@ -1,6 +1,6 @@
 """Starts every form of deployment with its defaults, and tries the same strangers on each.
 
-A stranger is on the same machine, which is the best address that anybody can have, but can read no file of the deployment."""
+A stranger is on the same machine, which is the best address that anybody can have, but cannot read the files."""
 
 import contextlib
 import http.client
