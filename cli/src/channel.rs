@@ -53,7 +53,7 @@ pub(crate) enum Command {
         #[arg(long)]
         off: bool,
     },
-    /// Delete a channel with its stream key, share links, poster, jobs and chats.
+    /// Delete a channel with its stream key, share links, poster, jobs and chats. Its recordings are hidden.
     #[command(after_help = "\
         If the channel keeps recordings longer than record.max_age, use --delete-recording, or first set --keep default.")]
     Delete {

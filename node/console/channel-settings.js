@@ -100,7 +100,8 @@ function recording(name) {
     keep.follow(value);
     const toggle = action(channel.record ? "Turn recording off" : "Turn recording on", () => call("POST", `/channels/${name}`, { record: !channel.record }));
     const meaning = channel.record ? "Each broadcast is recorded. Viewers can rewind, and watch it later." : "Viewers cannot rewind, or watch a broadcast later.";
-    show(status, h("p", {}, h("strong", {}, channel.record ? "Recording is on. " : "Recording is off. "), meaning), row(toggle, channel.on_air?.recording && stopping(channel.stream, "Stop for this broadcast only")));
+    const isRecorded = channel.on_air?.recording || (channel.record && channel.source === "fallback" && !channel.starting_soon);
+    show(status, h("p", {}, h("strong", {}, channel.record ? "Recording is on. " : "Recording is off. "), meaning), row(toggle, isRecorded && stopping(channel.stream, "Stop for this broadcast only")));
   };
   const keeping = form("Save", save, field("Keep recordings", choice));
   keeping.className = "inline";
@@ -111,10 +112,9 @@ function recording(name) {
 function removal() {
   const content = h("div", { class: "row spread" });
   const update = (/** @type {Json} */ channel) => {
-    // Without its channel, a private recording would become public.
-    const fate = channel.private ? "Its recordings are deleted, too." : "Its recordings stay, under Cluster → Recordings.";
+    const fate = "Its recordings are hidden from viewers, and stay under Cluster → Recordings.";
     const remove = async () => {
-      await call("DELETE", `/channels/${channel.name}${channel.private ? "?delete_recording=true" : ""}`);
+      await call("DELETE", `/channels/${channel.name}`);
       location.hash = "#/channels";
     };
     const question = `Delete the channel ${titleOf(channel)}? ${fate} This cannot be undone.`;

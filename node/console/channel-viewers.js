@@ -51,7 +51,7 @@ export function sharing(name, urls) {
     const change = () => call("POST", `/channels/${name}`, { private: !channel.private });
     const toggle = channel.private
       ? action("Make public", change, "Let everybody watch this channel without a share link? A running broadcast ends, and a new one begins. Past broadcasts stay private until you open them under Past broadcasts.")
-      : action("Make private", () => (!channel.live || confirm("Make the channel private? Viewers without a share link are disconnected, and a new broadcast begins.")) && change());
+      : action("Make private", () => (!channel.live || confirm("Make the channel private? Viewers without a share link are disconnected, destinations are turned off, and a new broadcast begins.")) && change());
     const allowCdn = () => call("POST", `/channels/${name}`, { allow_cdn: !channel.allow_cdn });
     const credential = channel.admit_tokens ? "a share link or a token of your site" : "a share link";
     const meaning = channel.private ? `Only people with ${credential} see this channel and its recordings.` : "Viewers need no share link for this channel and its recordings. The server's access rules still apply.";

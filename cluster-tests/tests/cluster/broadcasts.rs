@@ -87,8 +87,7 @@ fn send(
     send_to(&viewer, encoder, session, numbers);
 }
 
-/// Connects a viewer, and then an encoder. For a minute after a channel has become public, a viewer who joins a running publish
-/// gets no frames until the next key frame.
+/// Connects a viewer, and then an encoder. So the viewer gets the publish from its first frame.
 fn publish_to_viewer(edge: SocketAddr, link: &str) -> (Manual, Viewer) {
     let viewer = Viewer::play_live(edge, "live", &format!("choir?{link}"));
     (Manual::publish(edge, "choir"), viewer)

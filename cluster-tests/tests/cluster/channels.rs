@@ -3,6 +3,7 @@
 pub(crate) mod chat;
 mod cluster;
 mod moving;
+mod outlets;
 mod recordings;
 mod server;
 mod stages;

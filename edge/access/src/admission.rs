@@ -193,7 +193,7 @@ impl Gate {
         let now = self.now();
         let grants = self.machine().playable(&caller, streams, now);
         let account = self.budget().account(Payer::viewer(caller.peer().ip()));
-        let charged = |granted| Grant::charged(granted, account.empty());
+        let charged = |granted| Grant::charged(self, granted, account.empty());
         grants.into_iter().map(charged).collect()
     }
 

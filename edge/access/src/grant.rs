@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use access::gate::{self, Disclosure, Redaction, Sharing};
+use access::gate::{self, Disclosure, Outlet, Redaction, Sharing};
 use access::operations::{Allowed, Identity, Wanted};
 use access::{AtOnce, Refused, Verb};
 use api::live::{FALLBACK, PULL};
@@ -17,11 +17,13 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 
 use super::back_end::{Allowance, Permission};
+use super::past::Past;
 use super::places::{News, Place};
 use super::players::{Listed, Player, Players};
 use super::{Caller, Cause, Connect, Delete, Gate, Play, Publish, Refusal};
 use edge_cluster::apps::{Announced, Visitor};
 use edge_cluster::library::Audience;
+use edge_cluster::settings::Settings;
 use edge_observe::sessions::About;
 use edge_observe::trace::{Fault, RequestTrace, Source};
 use node::clock::sleep_until;
@@ -43,6 +45,8 @@ struct Inner<A> {
     trace: RequestTrace,
     /// Pays for what the grant opens.
     account: Account,
+    /// The edge's copy of the settings. `None` for a grant that opens no live stream.
+    settings: Option<Settings>,
 }
 
 /// What the steps of the gate have taken for a grant.
@@ -105,24 +109,24 @@ impl<A> Grant<A> {
             *gate.0.http_clients.lock().entry(address).or_default() += 1;
             held.http_client = Some(HttpClient(gate.clone(), address));
         }
-        Self::with(granted, held, trace)
+        Self::with(Some(gate), granted, held, trace)
     }
 
     /// A grant that holds nothing but a permit.
-    pub(super) fn charged(granted: gate::Grant<A>, permit: Permit) -> Self {
+    pub(super) fn charged(gate: &Gate, granted: gate::Grant<A>, permit: Permit) -> Self {
         let held = Held {
             permit: Some(permit),
             ..Held::default()
         };
-        Self::with(granted, held, RequestTrace::default())
+        Self::with(Some(gate), granted, held, RequestTrace::default())
     }
 
     /// A grant that holds nothing. What it opens is not charged: the server's own jobs have permits of their own.
-    pub(super) fn plain(granted: gate::Grant<A>) -> Self {
-        Self::with(granted, Held::default(), RequestTrace::default())
+    pub(super) fn plain(gate: Option<&Gate>, granted: gate::Grant<A>) -> Self {
+        Self::with(gate, granted, Held::default(), RequestTrace::default())
     }
 
-    fn with(granted: gate::Grant<A>, held: Held, trace: RequestTrace) -> Self {
+    fn with(gate: Option<&Gate>, granted: gate::Grant<A>, held: Held, trace: RequestTrace) -> Self {
         let account = match &held.permit {
             Some(permit) => permit.account().clone(),
             None => Budget::unlimited().account(Payer::Operator),
@@ -130,6 +134,7 @@ impl<A> Grant<A> {
         Self(
             Arc::new(Inner {
                 account,
+                settings: gate.map(|gate| gate.leased_settings().clone()),
                 stream: granted.resource().cloned(),
                 granted: Mutex::new(granted),
                 held: Mutex::new(held),
@@ -219,6 +224,11 @@ impl<A> Grant<A> {
         refusal
     }
 
+    /// Reviews the grant now.
+    pub fn holds(&self, gate: &Gate) -> bool {
+        self.0.review(gate).is_ok()
+    }
+
     fn named(&self) -> &StreamKey {
         match &self.0.stream {
             Some(stream) => stream,
@@ -283,7 +293,7 @@ impl Grant<Connect> {
 impl Grant<Publish> {
     /// The grant with which a part of the server publishes.
     pub fn publish_as_server(stream: StreamKey) -> Self {
-        Self::plain(gate::Grant::publish_as_server(stream))
+        Self::plain(None, gate::Grant::publish_as_server(stream))
     }
 
     /// The same for a pull, which operators see as a publisher with the protocol `pull`.
@@ -321,7 +331,12 @@ impl Grant<Publish> {
             key: None,
             subject: None,
         });
-        Self::with(granted, Held::default(), trace.with_session(Some(session)))
+        Self::with(
+            None,
+            granted,
+            Held::default(),
+            trace.with_session(Some(session)),
+        )
     }
 
     /// The public name of the stream.
@@ -358,20 +373,29 @@ impl Grant<Publish> {
 }
 
 impl Grant<Play> {
-    /// The grant with which a part of the server reads a stream.
-    pub fn play_as_server(stream: StreamKey) -> Self {
-        Self::plain(gate::Grant::play_as_server(stream))
+    /// See [`gate::Grant::play_within_stream`].
+    pub fn play_within_stream(gate: &Gate, stream: StreamKey) -> Self {
+        Self::plain(Some(gate), gate::Grant::play_within_stream(stream))
     }
 
-    /// See [`gate::Gate::play_for_audience`].
-    pub fn play_for_audience(gate: &Gate, stream: StreamKey) -> Self {
+    /// The grant for a stream of an edge without settings.
+    #[cfg(feature = "testing")]
+    pub fn play_in_test(stream: StreamKey) -> Self {
+        Self::plain(None, gate::Grant::play_within_stream(stream))
+    }
+
+    /// See [`gate::Gate::play_for`].
+    pub fn play_for(gate: &Gate, outlet: Outlet, stream: StreamKey) -> Self {
         let now = gate.now();
-        Self::plain(gate.machine().play_for_audience(stream, now))
+        let granted = gate.machine().play_for(outlet, stream, now);
+        Self::plain(Some(gate), granted)
     }
 
-    /// See [`gate::Gate::play_as_fallback`].
-    pub fn play_as_fallback(gate: &Gate, recording: StreamKey, shown_on: &StreamKey) -> Self {
-        Self::plain(gate.machine().play_as_fallback(recording, shown_on))
+    /// See [`gate::Gate::replay_for`].
+    pub fn replay_for(gate: &Gate, shown_on: &StreamKey, recording: StreamKey) -> Option<Self> {
+        let now = gate.now();
+        let granted = gate.machine().replay_for(shown_on, recording, now)?;
+        Some(Self::plain(None, granted))
     }
 
     /// The grant of an operator whose ticket is valid for one broadcast, or for the stream's whole recording.
@@ -381,8 +405,8 @@ impl Grant<Play> {
             broadcast,
             ..Held::default()
         };
-        let granted = gate::Grant::play_as_server(stream);
-        Self::with(granted, held, RequestTrace::default())
+        let granted = gate::Grant::play_as_operator(stream);
+        Self::with(None, granted, held, RequestTrace::default())
     }
 
     /// The account that pays for what the grant opens.
@@ -424,10 +448,15 @@ impl Grant<Play> {
         self.1.as_deref().unwrap_or_else(|| self.named())
     }
 
+    /// See [`gate::Grant::is_withheld`].
+    pub fn is_withheld(&self) -> bool {
+        self.0.granted.lock().is_withheld()
+    }
+
     /// The stream that a live output subscribes to. In place of a withheld rehearsal it is a stream that nobody can publish, so every
     /// output behaves as it does off air.
     pub fn live_stream(&self) -> &StreamKey {
-        match self.0.granted.lock().is_withheld() {
+        match self.is_withheld() {
             true => StreamKey::never_published(),
             false => self.stream(),
         }
@@ -448,22 +477,14 @@ impl Grant<Play> {
         Some(Self(self.0.clone(), Some(Arc::new(key))))
     }
 
-    /// See [`gate::Grant::opening`].
-    pub fn opening(&self) -> Option<gate::Opening> {
-        self.0.granted.lock().opening()
+    /// The closed frames of the live stream, which every output must leave out.
+    pub fn past(&self) -> Past {
+        Past::new(self.0.settings.clone(), self.stream())
     }
 
     /// See [`gate::Grant::withdrawn`].
     pub fn withdrawn(&self) -> model::Withdrawn {
         self.0.granted.lock().withdrawn()
-    }
-
-    /// Whether the frames that are kept for joining players may be closed to this viewer.
-    pub fn is_past_closed(&self) -> bool {
-        let granted = self.0.granted.lock();
-        let is_closed =
-            |it: gate::Opening| it.follows_rehearsal || it.is_recent && !granted.is_invited();
-        granted.opening().is_some_and(is_closed)
     }
 
     /// See [`gate::Grant::is_unconditional`].

@@ -13,6 +13,7 @@ mod key_set;
 mod loading;
 mod lockouts;
 pub mod offers;
+mod past;
 mod places;
 mod players;
 mod rooms;
@@ -26,7 +27,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use access::gate::{self, Knowledge, Now, Settings};
-pub use access::gate::{Caller, Cause, Connect, Delete, Play, Publish, Refusal, Request};
+pub use access::gate::{Caller, Cause, Connect, Delete, Outlet, Play, Publish, Refusal, Request};
 use access::{Network, Policy, Verb};
 use node::budget::Budget;
 use node::problems::LastError;
@@ -42,6 +43,7 @@ use self::back_end::BackEnd;
 pub use self::back_end::Permission;
 pub use self::grant::{Grant, Watch};
 pub use self::loading::AccessError;
+pub use self::past::Past;
 pub use self::places::Places;
 pub use self::rooms::{Introduction, Rooms};
 use self::tokens::Tokens;
@@ -312,18 +314,16 @@ impl Gate {
         settings::stage::has_ended(&self.settings(), stream, epoch)
     }
 
-    /// See [`gate::Gate::is_rehearsed`].
-    pub fn is_rehearsed(&self, stream: &model::StreamKey) -> bool {
-        self.machine().is_rehearsed(stream)
-    }
-
     /// Enforces a new copy of the followed tables. Only one task calls this.
     pub fn set_settings(&self, tables: Arc<Tables>) {
         let change = ForGate::between(&self.settings(), &tables);
         let now = self.now();
-        // The machine is never behind the copy, so a grant that is reviewed after a read of the copy covers what was read.
-        let is_less = change.apply(&mut self.machine(), now);
+        // Both change under one lock. So a grant that is reviewed after a read of the copy covers what was read, and a grant for a
+        // stream that has just opened finds the stream's floor.
+        let mut machine = self.machine();
+        let is_less = change.apply(&mut machine, now);
         self.0.settings.set_tables(tables);
+        drop(machine);
         self.0.changed.send_if_modified(|()| is_less);
     }
 

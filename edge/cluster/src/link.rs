@@ -33,7 +33,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tracing::{Instrument as _, Level, info, info_span};
 
-pub use self::uplink::Uplink;
+pub use self::uplink::{Count, Uplink};
 use crate::origins::Origins;
 use edge_observe::trace::{SentSample, Spans};
 use edge_runtime::mailbox::Shards;
@@ -103,6 +103,8 @@ pub enum Command {
         /// What viewers are told.
         how: Parting,
     },
+    /// The answer to a [`Count`].
+    Count(v1::Count),
     /// The messages of one tail of a recorded publish.
     Tail(Vec<v1::Tail>),
     /// Subscribes to a stream.
@@ -251,6 +253,8 @@ pub enum PublishEvent {
     },
     /// The origin on this link says what it needs, and which stream may get the frames by local delivery.
     Demand(LinkId, Demand, Option<Arc<Stream>>),
+    /// The origin asks for the position of the next frame.
+    Count(Count),
     /// Whether the origin records it.
     Recorded(Recording),
     /// A decision of the placement.

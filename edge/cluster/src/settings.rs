@@ -52,6 +52,13 @@ impl Settings {
         Some(leased.await.ok()?.ok()?.tables.clone())
     }
 
+    /// Waits until the copy has every change that was committed before the call. Returns at once if origins grant no leases.
+    pub async fn until_current(&self) {
+        let (mut states, least) = (self.0.subscribe(), Instant::now() + settings::lease::TERM);
+        let is_current = |state: &State| state.leased_until.is_none_or(|end| end >= least);
+        drop(states.wait_for(is_current).await);
+    }
+
     /// Waits for a new copy, or for at most the pause between two renewals. The wait begins with the call.
     pub fn changed(&self) -> impl Future<Output = ()> + use<> {
         let mut states = self.0.subscribe();

@@ -1,6 +1,6 @@
 //! Where a viewer of any protocol joins a live stream.
 
-use edge_access::{Grant, Play};
+use edge_access::{Grant, Past, Play};
 use media::View;
 use model::Epoch;
 
@@ -10,9 +10,22 @@ pub(crate) fn view(grant: &Grant<Play>, join_ms: u32) -> View {
     // No viewer joins a publish that has ended. But a replay or a rendition ends some time after its source.
     let may_outlast = withdrawn.replays > Epoch(0)
         || withdrawn.publishes > Epoch(0) && grant.stream().is_rendition();
-    if grant.is_past_closed() || may_outlast {
+    if may_outlast {
         view.without_past()
     } else {
         view
+    }
+}
+
+/// Keeps a new view from the closed frames of its stream. The view's owner calls [`follow_floor`] before each read.
+pub(crate) fn above_floor(mut view: View, past: &Past) -> View {
+    view.set_floor(past.floor());
+    view
+}
+
+/// The first open frame may become known after a viewer has joined.
+pub(crate) fn follow_floor(view: &mut View, past: impl FnOnce() -> Past) {
+    if view.needs_floor() {
+        view.set_floor(past().floor());
     }
 }

@@ -25,7 +25,8 @@ pub use self::readers::Readers;
 use super::frame_traces::Arrived;
 use super::run::Run;
 use super::times::{Given, Times};
-use edge_access::{Grant, Play};
+use crate::joining;
+use edge_access::{Grant, Past, Play};
 use edge_cluster::streams::{self, OutputCharge, Subscription};
 use edge_observe::trace::{Fault, RequestTrace, Spans};
 
@@ -37,6 +38,7 @@ pub struct Reader {
     feed: Arc<Feed>,
     changed: watch::Receiver<()>,
     view: View,
+    past: Past,
     bookmark: Bookmark,
     tracks: Tracks,
     /// Set if it reads [on the timeline](Self::on_timeline).
@@ -148,11 +150,13 @@ impl Reader {
         let state = feed.shared.state.lock();
         let (ends, bookmark) = (state.ends, state.bookmarks.open());
         drop(state);
+        let past = grant.past();
         Self {
             bookmark,
             changed: feed.shared.changed.subscribe(),
             feed,
-            view,
+            view: joining::above_floor(view, &past),
+            past,
             tracks: Tracks::All,
             given: None,
             found: VecDeque::new(),
@@ -279,6 +283,7 @@ impl Reader {
     }
 
     fn look(&mut self) {
+        joining::follow_floor(&mut self.view, || self.past.clone());
         let mut state = self.feed.shared.state.lock();
         let State {
             backlog,
@@ -560,7 +565,7 @@ mod tests {
         let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
         let (streams, _requests) = streams::channel();
         let readers = Readers::new(&streams, Duration::from_secs(10));
-        let mut reader = readers.join(&Grant::play_as_server(key.clone()));
+        let mut reader = readers.join(&Grant::play_in_test(key.clone()));
         let stream = Stream::<Spans>::new(SubscriptionId(1), key.clone());
         let credit: Arc<dyn Send + Sync> = Arc::new(());
         let push = |seq, class| {
@@ -594,7 +599,7 @@ mod tests {
         assert_eq!(read, expected);
         reader.look();
         assert!(reader.found.is_empty());
-        let mut other = readers.join(&Grant::play_as_server(key)).on_timeline();
+        let mut other = readers.join(&Grant::play_in_test(key)).on_timeline();
         for expected in [0, 0, 40] {
             let next = other.next().await;
             assert!(matches!(next, Next::Frame { time, .. } if time.0 == expected));

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use model::{StreamKey, Withdrawn};
+use model::{Floor, StreamKey, Withdrawn};
 use node::budget::{Payer, Short};
 use node::telemetry::SpanPlace;
 use parking_lot::{Mutex, MutexGuard};
@@ -23,7 +23,7 @@ use tokio::time::Instant;
 pub use self::whole::Whole;
 use super::Full;
 use super::frame_traces::Packing;
-use edge_access::{Grant, Play};
+use edge_access::{Grant, Past, Play};
 use edge_cluster::jobs::Directory;
 use edge_cluster::streams::{self, OutputCharge, Subscription};
 use edge_config::limits::ABSENT_STREAMS_MAX;
@@ -59,6 +59,7 @@ pub struct Live {
 struct Packed {
     /// Locked only by [`Self::packager`].
     packager: Mutex<Packager>,
+    past: Past,
     closed: Mutex<Closed>,
     /// The packager does not know all of `closed` yet.
     has_closed_more: AtomicBool,
@@ -80,13 +81,10 @@ struct Packed {
     short: OnceLock<Short>,
 }
 
-/// The past that grants have closed.
+/// The frames that no request may get.
 #[derive(Default)]
 struct Closed {
-    /// The newest [opening](Grant::opening) of the channel.
-    opened: Option<Duration>,
-    /// The packager still has frames from before that opening.
-    is_reopened: bool,
+    floor: Floor,
     withdrawn: Withdrawn,
 }
 
@@ -173,11 +171,10 @@ impl Lives {
     /// There is no room for another stream.
     pub fn get(&self, grant: &Grant<Play>, selection: Selection) -> Result<Arc<Live>, Full> {
         let (key, account) = (&(grant.live_stream().clone(), selection), grant.account());
-        let (opening, withdrawn) = (grant.opening(), grant.withdrawn());
-        let opened = opening.map(|it| it.at);
+        let withdrawn = grant.withdrawn();
         let mut by_key = self.by_key.lock();
         if let Some(live) = by_key.get(key).filter(|it| it.short().is_none()) {
-            live.packed.close(opened, withdrawn);
+            live.packed.close(withdrawn);
             *live.asked.lock() = Instant::now();
             live.packed.charge.join(account);
             if !live.packed.is_known.load(Ordering::Relaxed) {
@@ -192,12 +189,9 @@ impl Lives {
         let packed = Arc::new(Packed::new(
             selection,
             self.streams.charge(&key.0, account)?,
+            grant.past(),
         ));
-        if opening.is_some_and(|it| it.is_recent) {
-            packed.packager().withhold_past();
-        }
-        packed.closed.lock().opened = opened;
-        packed.close(opened, withdrawn);
+        packed.close(withdrawn);
         let (wanted, span) = ((key.0.clone(), Reach::Past), grant.trace().place());
         let live = Arc::new(Live {
             subscription: self.streams.subscribe_with(wanted, packed.clone(), span),
@@ -355,10 +349,11 @@ impl Live {
 }
 
 impl Packed {
-    fn new(selection: Selection, charge: OutputCharge) -> Self {
+    fn new(selection: Selection, charge: OutputCharge, past: Past) -> Self {
         let playlists = Waiting::default();
         Self {
             packager: Mutex::new(Packager::of(selection)),
+            past,
             closed: Mutex::default(),
             has_closed_more: AtomicBool::new(false),
             last_part: Mutex::default(),
@@ -374,14 +369,13 @@ impl Packed {
         }
     }
 
-    /// Closes the segments from before an opening, and those of withdrawn publishes. The packager is not locked here: a request
+    /// Closes the segments below the stream's floor, and those of withdrawn publishes. The packager is not locked here: a request
     /// that holds that lock opens the other variants, and so waits for the table of streams, which the caller holds.
-    fn close(&self, opened: Option<Duration>, withdrawn: Withdrawn) {
+    fn close(&self, withdrawn: Withdrawn) {
         let mut closed = self.closed.lock();
-        let withdrawn = closed.withdrawn.join(withdrawn);
-        if opened > closed.opened || withdrawn != closed.withdrawn {
-            closed.is_reopened |= opened > closed.opened;
-            (closed.opened, closed.withdrawn) = (opened.max(closed.opened), withdrawn);
+        let (floor, withdrawn) = (self.past.floor(), closed.withdrawn.join(withdrawn));
+        if (floor, withdrawn) != (closed.floor, closed.withdrawn) {
+            *closed = Closed { floor, withdrawn };
             self.has_closed_more.store(true, Ordering::Release);
         }
     }
@@ -390,11 +384,9 @@ impl Packed {
     fn packager(&self) -> MutexGuard<'_, Packager> {
         let mut packager = self.packager.lock();
         if self.has_closed_more.load(Ordering::Acquire) {
-            let mut closed = self.closed.lock();
+            let closed = self.closed.lock();
             self.has_closed_more.store(false, Ordering::Relaxed);
-            if std::mem::take(&mut closed.is_reopened) {
-                packager.withhold_past();
-            }
+            packager.set_floor(closed.floor);
             packager.withdraw(closed.withdrawn);
             *self.last_part.lock() = packager.last_part();
         }
@@ -459,6 +451,11 @@ impl Output<Spans> for Packed {
         if let Event::Attached { publish, .. } | Event::Traced { publish, .. } = &event {
             *self.publish.lock() = *publish;
         }
+        // A request may be waiting while the first open frame becomes known.
+        if matches!(&event, Event::Media { items, .. } if items.iter().any(|item| item.boundary().is_some()))
+        {
+            self.close(Withdrawn::default());
+        }
         let mut packager = self.packager();
         let before = packager.parts();
         match event {
@@ -509,25 +506,27 @@ mod tests {
 
     use super::*;
 
+    fn packed() -> Packed {
+        let past = Grant::play_in_test(StreamKey::never_published().clone()).past();
+        Packed::new(Selection::default(), OutputCharge::free(), past)
+    }
+
     #[test]
     fn a_request_closes_the_past_while_another_one_holds_the_packager() {
-        let packed = Packed::new(Selection::default(), OutputCharge::free());
+        let packed = packed();
         let withdrawn = Withdrawn {
             publishes: model::Epoch(7),
             ..Withdrawn::default()
         };
         let held = packed.packager();
-        packed.close(Some(IDLE), withdrawn);
+        packed.close(withdrawn);
         drop(held);
         assert!(!packed.packager().withdraw(withdrawn), "the packager knows");
     }
 
     #[tokio::test]
     async fn playlists_are_woken_when_each_request_for_a_part_has_run_or_left() {
-        let (packed, is_there) = (
-            Packed::new(Selection::default(), OutputCharge::free()),
-            AtomicBool::new(false),
-        );
+        let (packed, is_there) = (packed(), AtomicBool::new(false));
         let wait = |queue| {
             let look = |_: &Packager| is_there.load(Ordering::Relaxed).then_some(());
             let mut request = Box::pin(packed.wait(queue, IDLE, look));

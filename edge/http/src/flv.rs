@@ -435,7 +435,7 @@ mod tests {
         let key = StreamKey::at_path(VhostName::default_vhost(), "live/a").unwrap();
         let (streams, mut requests) = streams::channel();
         let reader = Readers::new(&streams, Duration::from_secs(10))
-            .join(&edge_access::Grant::play_as_server(key.clone()));
+            .join(&edge_access::Grant::play_in_test(key.clone()));
         let Some(Message::Subscribe { id, output, .. }) = requests.recv().await else {
             panic!("no subscription");
         };

@@ -113,7 +113,11 @@ pub(super) async fn admit(
     let allowed = sender.allowed(&web.gate, &stream);
     let played = || {
         let stream = web.gate.played(stream, &question())?;
-        Some(Grant::play_for_audience(&web.gate, stream))
+        Some(Grant::play_for(
+            &web.gate,
+            edge_access::Outlet::Player,
+            stream,
+        ))
     };
     let why = "you do not play this stream at this server";
     let grant = allowed.or_else(played);

@@ -322,6 +322,7 @@ impl Ingest {
                 self.publisher
                     .handle_local_stream(link, local.map(|it| it as _));
             }
+            PublishEvent::Count(count) => count.answer(self.publisher.position()),
             PublishEvent::Recorded(recorded) => {
                 if let Some(session) = self.grant.trace().session() {
                     session.set_recorded(recorded == Recorded::On);

@@ -4,13 +4,13 @@ use flv::Tracks;
 use jobs::ladder::name_of_suffix;
 use jobs::transcoder::Start;
 use jobs::wire::{Failure, State};
-use model::{Frame, Kind, StreamKey};
+use model::{Class, Frame, Kind, StreamKey};
 use relay::tap::Tapped;
 use segment::aligner::{Aligner, Selection, Take};
 
+use super::audience::Derived;
 use super::job::{Attempt, Job};
 use super::transcode::publish;
-use edge_access::Grant;
 use edge_egress::tap::Tap;
 use edge_ingest::Source;
 
@@ -27,13 +27,18 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         let key = StreamKey::at_path(job.stream.at.vhost.clone(), source);
         let key = key.map_err(|why| Failure::new("cluster", &why.to_string()))?;
         let taps = [&key, &job.stream]
-            .map(|it| Tap::open(&job.context.streams, &Grant::play_as_server(it.clone())));
+            .map(|stream| Tap::open(&job.context.streams, &job.grant_within(stream)));
         for tap in &taps {
             tap.wait(media::Backlog::head).await;
         }
         job.set_publish(taps[0].publish());
+        let derived = Derived::begin(job, &key);
         let mut rendition = publish(job, &key, name_of_suffix(suffix)).await?;
-        let is_over = align(job, &taps, &mut rendition).await;
+        let is_over = tokio::select! {
+            biased;
+            () = derived.until_outdated() => Ok(false),
+            is_over = align(job, &taps, &derived, &mut rendition) => is_over,
+        };
         match is_over {
             Ok(true) => rendition.close().await,
             Ok(false) | Err(_) => rendition.abandon().await,
@@ -43,9 +48,23 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
 }
 
 /// Returns whether one of the streams is over.
-async fn align(job: &Job, [source, other]: &[Tap; 2], to: &mut Source) -> Result<bool, Failure> {
+async fn align(
+    job: &Job,
+    [source, other]: &[Tap; 2],
+    derived: &Derived<'_>,
+    to: &mut Source,
+) -> Result<bool, Failure> {
     let last = to.last_cut();
-    let start = source.wait(|it| Start::find(it, last)).await;
+    let past = job.grant_within(&job.stream).past();
+    let floor = other
+        .wait(|backlog| {
+            let (floor, head) = (past.floor(), backlog.head()?);
+            (!floor.covers(head)).then_some(floor)
+        })
+        .await;
+    let start = source
+        .wait(|backlog| Start::above(derived.floor(), backlog, last))
+        .await;
     let (mut own, configs) = other
         .wait(|it| Some((it.tail()?, it.in_force_at_tail().to_vec())))
         .await;
@@ -73,6 +92,7 @@ async fn align(job: &Job, [source, other]: &[Tap; 2], to: &mut Source) -> Result
     let (mut next, mut misses) = (start.at, 0);
     loop {
         // The other publish first: the source would not wait for what has arrived already.
+        let is_closed = floor.covers(own);
         let (tapped, is_source) = match other.read(&mut own) {
             Tapped::Pending | Tapped::Concluded => (source.read(&mut next), true),
             tapped @ (Tapped::Frame(_) | Tapped::Replaced | Tapped::Dropped | Tapped::Over) => {
@@ -91,6 +111,7 @@ async fn align(job: &Job, [source, other]: &[Tap; 2], to: &mut Source) -> Result
                 }
                 aligner.push_source(0, &frame);
             }
+            Tapped::Frame(frame) if is_closed && frame.class != Class::Config => {}
             Tapped::Frame(frame) => replace(&mut aligner, &frame),
             Tapped::Pending | Tapped::Concluded => tokio::select! {
                 () = source.changed() => {}

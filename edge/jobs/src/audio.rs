@@ -11,17 +11,19 @@ use jobs::wire::State;
 use model::{Frame, Kind};
 use tokio::time::{Instant, sleep_until};
 
+use super::audience::Derived;
 use super::converter::AudioConverter;
 use super::job::{Attempt, Job};
 use super::transcode::open;
-use edge_access::Grant;
 use edge_egress::{Next, Readers};
 
 /// Converts until the stream is over.
 pub(super) fn attempt(job: &Job) -> Attempt<'_> {
     Box::pin(async move {
+        let derived = Derived::begin(job, &job.stream);
+        let mut outdated = std::pin::pin!(derived.until_outdated());
         let (grant, is_for_hls) = (
-            Grant::play_as_server(job.stream.clone()),
+            job.grant_within(&job.stream),
             job.rule.about.name == FOR_BROWSERS,
         );
         let mut reader = match is_for_hls {
@@ -37,6 +39,10 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         };
         // As the only variant of its stream, the rendition for HLS needs no common segment boundaries.
         let mut rendition = open(job, &job.stream, name, !is_for_hls).await?;
+        if derived.is_outdated() {
+            rendition.abandon().await;
+            return Ok(());
+        }
         let mut converter = AudioConverter::new(treatment);
         // HLS players keep their variant when an encoder stops and the next one starts.
         let (linger, mut ends) = (
@@ -59,6 +65,10 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                     Next::Unpublished => ends = Some(Instant::now() + linger),
                 },
                 () = converter.advance() => {}
+                () = &mut outdated => {
+                    rendition.abandon().await;
+                    return Ok(());
+                }
                 Some(()) = OptionFuture::from(ends.map(sleep_until)) => break,
             }
             while let Some(frame) = converter.poll(job) {

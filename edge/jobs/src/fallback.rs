@@ -25,8 +25,9 @@ pub(super) use self::checks::Checks;
 pub use self::clips::Clips;
 use self::clips::{Content, Ready};
 use self::excerpt::Review;
+use super::audience::Derived;
 use super::job::Job;
-use edge_access::Grant;
+use edge_access::{Grant, Outlet, Play};
 use edge_cluster::settings::Reviewer;
 use edge_egress::{Next, Reader};
 use edge_ingest::{Options, Over, Source};
@@ -62,7 +63,7 @@ struct Fallback<'a> {
 /// Why the fallback has stopped publishing.
 enum Stop {
     Kicked,
-    /// The clip has frames that viewers may not get any more, so its round is not finished.
+    /// The publish has frames that viewers may not get any more, so it ends at once.
     Withdrawn,
     Failed(Failure),
 }
@@ -156,7 +157,9 @@ impl Fallback<'_> {
                     false => self.play(clip, &mut source, &reviewer).await,
                 }
             };
+            let derived = Derived::begin(self.job, &self.job.stream);
             let stop = tokio::select! {
+                () = derived.until_outdated() => Some(Stop::Withdrawn),
                 Err(stop) = node::task::boxed(play) => Some(stop),
                 () = async { drop(phase.wait_for(|it| *it != offered).await) } => None,
             };
@@ -195,24 +198,26 @@ impl Fallback<'_> {
         };
         let gate = &self.job.context.gate;
         loop {
-            let is_rehearsed = gate.is_rehearsed(&stream);
-            let other = Grant::play_for_audience(gate, stream.clone());
+            let outlet = Outlet::Fallback(self.job.stream.clone());
+            let other = Grant::play_for(gate, outlet, stream.clone());
             let mut reader = self.job.context.readers.join(&other).on_timeline();
-            let switched = || async {
-                while gate.is_rehearsed(&stream) == is_rehearsed {
-                    sleep(LOOK_EVERY).await;
-                }
-            };
             if timeout(ABSENT_AFTER, reader.begin()).await.is_ok() {
-                self.forward((&stream, &mut reader), source).await?;
+                self.forward((&other, &mut reader), source).await?;
             }
-            let why = format!("the fallback stream {} sends nothing", stream.path());
+            let why = if other.is_withheld() {
+                format!(
+                    "the fallback stream {} is private or in a rehearsal",
+                    stream.path()
+                )
+            } else {
+                format!("the fallback stream {} sends nothing", stream.path())
+            };
             self.job.fail(Failure::new("absent", &why));
             leave(source).await;
             tokio::select! {
                 Err(stop) = self.repeat(clip, source, reviewer) => return Err(stop),
                 () = async { while !matches!(reader.next().await, Next::Frame { .. }) {} } => {}
-                () = switched() => {}
+                () = self.job.until_ended(&other) => {}
             }
             leave(source).await;
         }
@@ -263,10 +268,10 @@ impl Fallback<'_> {
         }
     }
 
-    /// Passes on another stream until it stalls, ends, or becomes a rehearsal.
+    /// Passes on another stream until it stalls, ends, or is closed to this stream's viewers.
     async fn forward(
         &self,
-        (stream, reader): (&StreamKey, &mut Reader),
+        (grant, reader): (&Grant<Play>, &mut Reader),
         source: &mut Option<Source>,
     ) -> Result<(), Stop> {
         let earlier = self.watcher.own_epoch();
@@ -276,7 +281,7 @@ impl Fallback<'_> {
             tokio::select! {
                 biased;
                 next = reader.next() => if let Next::Frame { frame, time } = next {
-                    if self.job.context.gate.is_rehearsed(stream) {
+                    if !grant.holds(&self.job.context.gate) {
                         return Ok(());
                     }
                     pulse.note(&frame);

@@ -193,12 +193,6 @@ impl Job {
         result
     }
 
-    /// The offer of a job can arrive before the end of the rehearsal that has kept the job from starting.
-    pub(super) async fn until_not_rehearsed(&self) {
-        let mut changes = self.context.gate.changes();
-        while self.context.gate.is_rehearsed(&self.stream) && changes.changed().await.is_ok() {}
-    }
-
     /// The job is offered again.
     pub(super) fn update(&self, offer: &Offer, hosts: &Arc<[String]>) {
         if self.change(|it| it.handle_offer(offer, hosts.clone())) {

@@ -8,6 +8,7 @@
 )]
 
 mod align;
+mod audience;
 mod audio;
 mod converter;
 pub mod exchange;

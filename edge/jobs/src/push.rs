@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::job::{Attempt, Job};
 use super::srt::Link;
-use edge_access::Grant;
+use edge_access::{Grant, Outlet, Play};
 
 /// How long a push waits for a rendition of a stream that is live.
 const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
@@ -42,46 +42,51 @@ impl Frames {
     }
 }
 
-/// Waits for the stream, and pushes it until it has ended.
+/// Waits for the stream, and pushes it until it has ended or is closed to the destination.
 pub(super) fn attempt(job: &Job) -> Attempt<'_> {
     Box::pin(async move {
-        let Some(endpoint) = job.rule.endpoints.first() else {
-            return Ok(());
+        let about = &job.rule.about;
+        let outlet = match about.streams.only() {
+            Some(_) => Outlet::Destination(about.name.clone()),
+            None => Outlet::Public,
         };
-        let rendition = Some(job.rule.definition.rendition.as_str()).filter(|it| !it.is_empty());
-        let rendition = rendition.map(|name| job.stream.rendition(name)).transpose();
-        let rendition = rendition.map_err(|why| Failure::new("cluster", &why.to_string()))?;
-        job.until_not_rehearsed().await;
-        let join_with = |grant: Grant<_>| {
-            let grant = grant.of_rendition(rendition.clone());
-            job.context.readers.join(&grant).on_timeline()
-        };
-        let join = || {
-            join_with(Grant::play_for_audience(
-                &job.context.gate,
-                job.stream.clone(),
-            ))
-        };
-        let mut waiting = join_with(Grant::play_as_server(job.stream.clone()));
-        match job.rule.definition.rendition.as_str() {
-            "" => waiting.begin().await,
-            name => timeout(RENDITION_TIMEOUT, waiting.begin()).await.map_err(|_| {
-                Failure::new("absent", &format!("the stream has no rendition {name}: check that a rule makes it for a source of this height"))
-            })?,
+        let grant = job.grant_for(outlet).await;
+        tokio::select! {
+            biased;
+            () = job.until_ended(&grant) => Ok(()),
+            pushed = push(job, &grant) => pushed,
         }
-        job.set_publish(waiting.publish());
-        job.enter(State::Connecting);
-        job.confirm().await?;
-        if endpoint.scheme == Scheme::Srt {
-            let link = Link::open(job, endpoint).await?;
-            let reader = join();
-            drop(waiting);
-            return srt::send(job, reader, link).await;
-        }
-        let destination = rtmp::Destination::open(job, endpoint).await?;
-        // Destinations expect real time, so it begins at the newest key frame.
+    })
+}
+
+async fn push(job: &Job, grant: &Grant<Play>) -> Result<(), Failure> {
+    let Some(endpoint) = job.rule.endpoints.first() else {
+        return Ok(());
+    };
+    let rendition = Some(job.rule.definition.rendition.as_str()).filter(|it| !it.is_empty());
+    let rendition = rendition.map(|name| job.stream.rendition(name)).transpose();
+    let rendition = rendition.map_err(|why| Failure::new("cluster", &why.to_string()))?;
+    let grant = grant.of_rendition(rendition);
+    let join = || job.context.readers.join(&grant).on_timeline();
+    let mut waiting = join();
+    match job.rule.definition.rendition.as_str() {
+        "" => waiting.begin().await,
+        name => timeout(RENDITION_TIMEOUT, waiting.begin()).await.map_err(|_| {
+            Failure::new("absent", &format!("the stream has no rendition {name}: check that a rule makes it for a source of this height"))
+        })?,
+    }
+    job.set_publish(waiting.publish());
+    job.enter(State::Connecting);
+    job.confirm().await?;
+    if endpoint.scheme == Scheme::Srt {
+        let link = Link::open(job, endpoint).await?;
         let reader = join();
         drop(waiting);
-        destination.send(reader).await
-    })
+        return srt::send(job, reader, link).await;
+    }
+    let destination = rtmp::Destination::open(job, endpoint).await?;
+    // Destinations expect real time, so it begins at the newest key frame.
+    let reader = join();
+    drop(waiting);
+    destination.send(reader).await
 }

@@ -18,6 +18,7 @@ use segment::inventory::Inventory;
 use tokio::io::AsyncWriteExt as _;
 use tokio::time::{Instant, interval};
 
+use super::audience::Derived;
 use super::ffmpeg::{Ffmpeg, Launch, Tags};
 use super::job::{Attempt, Job};
 use super::permits::ChildPermit;
@@ -79,10 +80,7 @@ enum Exit {
 /// Makes renditions until the stream is over.
 pub(super) fn attempt(job: &Job) -> Attempt<'_> {
     Box::pin(async move {
-        let tap = Tap::open(
-            &job.context.streams,
-            &Grant::play_as_server(job.stream.clone()),
-        );
+        let tap = Tap::open(&job.context.streams, &job.grant_within(&job.stream));
         loop {
             let before = Outputs::with_rungs(&job.rule.about.renditions, &job.status().rungs);
             let wanted = |backlog: &media::Backlog| {
@@ -97,6 +95,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             drop(permit(job, &outputs, size)?);
             job.set_rungs(outputs.rungs.iter().map(|it| it.name.clone()).collect());
             job.enter(State::Connecting);
+            let derived = Derived::begin(job, &job.stream);
             let renditions = try_join_all(
                 outputs
                     .names()
@@ -109,8 +108,8 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 .filter_map(Source::last_cut)
                 .max_by_key(|cut| cut.number);
             let find = |backlog: &media::Backlog| match outputs.is_for_webrtc {
-                true => Start::live(backlog),
-                false => Start::find(backlog, last),
+                true => Start::live(backlog).filter(|start| !derived.floor().covers(start.at)),
+                false => Start::above(derived.floor(), backlog, last),
             };
             let Ok(start) = tokio::time::timeout(3 * STALL, tap.wait(find)).await else {
                 return Err(Failure::new(
@@ -133,8 +132,10 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
             };
             let reviewer = job.context.gate.leased_settings().add_reviewer();
             let end = tokio::select! {
-                end = session.run() => end,
+                biased;
+                () = derived.until_outdated() => Ok(End::Changed),
                 () = until_withdrawn(job, &tap, start.at.epoch, &reviewer) => Ok(End::Changed),
+                end = session.run() => end,
             };
             let end = end.map_err(|it| jobs::ffmpeg::with_remedy(it, &session.source));
             for rendition in session.renditions {
@@ -213,11 +214,14 @@ pub(super) async fn open(
         is_replay: !has_stamps,
         ..Options::default()
     };
-    Ok(job
-        .context
-        .ingests
-        .open(Grant::publish_as_server(key), options)
-        .await?)
+    let grant = Grant::publish_as_server(key);
+    let rendition = job.context.ingests.open(grant, options).await?;
+    // The floor closes only publishes that began before an opening. So the job must know of every opening before its own epoch.
+    let copy = job.context.gate.leased_settings();
+    if !copy.is_leased() || settings::past::may_open(&copy.tables(), source) {
+        copy.until_current().await;
+    }
+    Ok(rendition)
 }
 
 impl Session<'_> {

@@ -132,9 +132,19 @@ impl Recordings {
         StreamKey::at_path(self.at.vhost.clone(), &path).ok()
     }
 
+    /// Whether the stream belongs to a private channel. Viewers without a link get nothing of its recording.
+    fn is_private(&self, key: &StreamKey) -> bool {
+        let tables = self.raft.tables();
+        let source = settings::rendition::source(&tables, key).map(|name| name.stream());
+        settings::broadcast::audience(&tables, source.as_ref().unwrap_or(key)) != Audience::Viewer
+    }
+
     /// What viewers without a link get of a recording so far. Scripts pass on to viewers what they learn.
     async fn public_so_far(&self, key: &StreamKey) -> Arc<Timeline> {
         let listing = self.settled(key, &Wanted::OUTLINE.with_open()).await;
+        if self.is_private(key) {
+            return Arc::default();
+        }
         listing
             .grouping
             .for_audience(&listing.newest, Audience::Viewer)

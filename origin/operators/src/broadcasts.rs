@@ -349,9 +349,12 @@ impl Broadcasts {
         key: &StreamKey,
         which: Which,
     ) -> Result<StoredBroadcast, Error> {
-        self.log.current().await?;
+        let live = boxed(self.gather(key, false)).await?.row.live;
+        if let Some(id) = self.stop_interrupted(key, live, which).await? {
+            return boxed(self.show_stopped(key, id)).await;
+        }
         let not_recorded = || Error::Refused(format!("{} is not being recorded", key.path()));
-        let epoch = self.log.row(key).await?.live.ok_or_else(not_recorded)?;
+        let epoch = live.ok_or_else(not_recorded)?;
         if !self.recorder.is_stopped(key, epoch) && self.is_unrecorded(key).await? {
             return Err(not_recorded());
         }
@@ -371,9 +374,36 @@ impl Broadcasts {
             .until(FOLLOW_TIMEOUT, stopped)
             .await?
             .ok_or_else(|| Error::Unavailable(why.to_owned()))?;
+        boxed(self.show_stopped(key, id)).await
+    }
+
+    async fn show_stopped(&self, key: &StreamKey, id: Epoch) -> Result<StoredBroadcast, Error> {
         let gathered = boxed(self.gather(key, true)).await?;
         let view = self.view_of(key, &gathered);
         Ok(view.show(&view.find(Some(id))?))
+    }
+
+    /// Stops the recording of a broadcast that waits for its encoder, with or without a fallback. Returns the broadcast's long ID, or
+    /// `None` if the stream has no such broadcast.
+    async fn stop_interrupted(
+        &self,
+        key: &StreamKey,
+        live: Option<Epoch>,
+        which: Which,
+    ) -> Result<Option<Epoch>, Error> {
+        let log = self.recorder.broadcasts().setup().log;
+        let stop = self.log.transact(|draft| {
+            let waits = |row: &Broadcast| {
+                row.is_interrupted(log, now_ms())
+                    && (row.presence != Presence::Left || live > Some(row.last_epoch()))
+                    && which.is_none_or(|id| row.is_called(id))
+            };
+            let command_ms = settings::record::time_of(draft.peek(), key);
+            let row = broadcast::newest(draft.peek(), key).filter(waits);
+            let stop = |row: &mut Broadcast| row.stop_interrupted(command_ms);
+            Ok(row.map(|row| broadcast::change(draft, key, &row, stop).long_id()))
+        });
+        stop.await
     }
 
     /// False while the origin that carries the stream does not answer.

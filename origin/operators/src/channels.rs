@@ -348,7 +348,7 @@ impl Channels {
         let ends = changed
             .removed_rules
             .iter()
-            .chain(&changed.stopped_rule)
+            .chain(&changed.stopped_rules)
             .map(|it| self.jobs.until_ended(it));
         let running = futures_util::future::join_all(ends).await;
         unconfirmed.extend(running.concat());

@@ -331,6 +331,7 @@ impl Service {
         let scheduler = &mut self.state().scheduler;
         scheduler.set_closed(closure::is_restored(&tables));
         scheduler.set_paused(paused.map(|it| it.rule.about.name.clone()));
+        scheduler.set_private(stages.private);
         scheduler.set_stages(stages.rehearsed, stages.starting_soon);
         scheduler.set_stored(stored.into_iter().map(|it| it.rule));
     }

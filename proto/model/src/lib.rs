@@ -15,7 +15,8 @@
 mod backoff;
 pub mod certificate;
 pub mod date;
-pub mod frame;
+pub mod floor;
+mod frame;
 pub mod id;
 pub mod key;
 pub mod leb128;
@@ -31,6 +32,7 @@ pub mod url;
 mod withdrawn;
 
 pub use backoff::Backoff;
+pub use floor::Floor;
 pub use frame::{Class, FourCc, Frame, Kind, Position, Sequenced, Slot};
 pub use id::{EdgeId, EdgeLife, Epoch, LogIndex, NodeId, OriginId, SessionId};
 pub use key::{AppInstance, StreamKey};

@@ -255,7 +255,10 @@ impl Edge {
                         .handle_recording(at, publication, relay::Recording::On, now);
                 }
             }
-            ToEdge::Welcome(_) | ToEdge::Members(_) | ToEdge::SegmentRefused(_) => {}
+            ToEdge::Welcome(_)
+            | ToEdge::Members(_)
+            | ToEdge::SegmentRefused(_)
+            | ToEdge::Count(_) => {}
         }
     }
 

@@ -239,7 +239,7 @@ impl Origin {
                 }
                 Ok(())
             }
-            ToOrigin::Hello(_) | ToOrigin::Load(_) => Ok(()),
+            ToOrigin::Hello(_) | ToOrigin::Load(_) | ToOrigin::Count(_) => Ok(()),
         }
     }
 

@@ -113,6 +113,7 @@ pub(super) fn all() -> Vec<Change> {
         rule(Kind::Push),
         Change::RemoveRules(Kind::Pull),
         Change::Delete {
+            with_recording: false,
             checked: settings("Concert", false).apply(Settings::default()),
         },
     ]

@@ -151,6 +151,7 @@ impl Machines {
     fn observations(&self) -> Vec<Observation> {
         let live = self.live.as_ref().map(|it| Observation {
             at_ms: self.now_ms,
+            opening: settings::past::floor(self.ledger.tables(), &self.stream).opening,
             ..it.seen
         });
         self.pending.iter().copied().chain(live).collect()

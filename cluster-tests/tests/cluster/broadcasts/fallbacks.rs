@@ -43,12 +43,13 @@ fn has_problem(problems: &Value, code: &str) -> bool {
         .any(|it| it["code"] == code)
 }
 
-/// The channel `shown_on` repeats the private recording of `choir` as its fallback, and then the operator makes a change.
+/// The channel `shown_on` repeats the recording of `choir` as its fallback, and then the operator makes a change. The recording is
+/// private if `choir` itself repeats it.
 fn leaves_the_fallback(shown_on: &str, change: &str) {
     let folder = tempfile::tempdir().unwrap();
     let server = start(folder.path());
     let (api, edge) = (&server.api, server.rtmp);
-    let mut link = create(api, true);
+    let mut link = create(api, shown_on == "choir");
     let id = record_fallback(&server, &link);
     api.must(r#"POST /channels/choir {"record":false}"#);
     if shown_on != "choir" {
@@ -91,6 +92,11 @@ fn a_hidden_broadcast_leaves_the_fallback() {
 #[test]
 fn a_hidden_broadcast_leaves_the_fallback_of_another_channel() {
     leaves_the_fallback("foyer", HIDE);
+}
+
+#[test]
+fn a_channel_that_becomes_private_leaves_the_fallback_of_another_channel() {
+    leaves_the_fallback("foyer", r#"POST /channels/choir {"private":true}"#);
 }
 
 #[test]

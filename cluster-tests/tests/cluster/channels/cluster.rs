@@ -195,8 +195,6 @@ fn a_private_broadcast_is_run_with_each_request_at_another_edge_and_survives_kil
     );
     assert!(!decode_recording(Ffmpeg::Modern, &url).video.is_empty());
 
-    // Without its channel, the recording would be public.
-    assert_eq!(api.ask("DELETE /channels/main").0, 409);
     let live = Live::publish(node.addr, "live", key.as_str().unwrap(), Pace::real());
     api.until("/channels/main", |it| it["live"] == true);
     live.leave();

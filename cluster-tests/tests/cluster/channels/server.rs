@@ -171,7 +171,7 @@ fn a_channel_keeps_its_recordings_for_a_shorter_or_longer_time_than_the_configur
 }
 
 #[test]
-fn a_private_channel_is_not_deleted_while_that_would_open_a_published_rendition() {
+fn deleting_a_channel_hides_the_recording_of_its_published_rendition() {
     let config =
         "access.trust_loopback = true\n[[renditions]]\nstreams = 'live/*'\nsuffixes = ['_360p']";
     let server = Server::with_config(config);
@@ -185,12 +185,8 @@ fn a_private_channel_is_not_deleted_while_that_would_open_a_published_rendition(
             .0
             == 409
     });
-    let (status, refusal) = api.ask("DELETE /channels/choir?delete_recording=true");
-    assert!(
-        status == 409 && refusal.to_string().contains("live/choir_360p"),
-        "{refusal}"
-    );
-    api.must(&format!("DELETE {recording}"));
     api.until("/streams", |it| len(&it["streams"]) == 0);
-    api.must("DELETE /channels/choir");
+    api.must("DELETE /channels/choir?delete_recording=true");
+    api.must(&format!("GET {recording}"));
+    assert!(numbered::recorded(server.rtmp, "choir_360p").is_err());
 }

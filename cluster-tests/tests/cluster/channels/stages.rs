@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use super::{query_of, view};
 
 /// Two edges, and the channel `main`, whose destination is the stream `live/copy` of the same cluster.
-fn site(settings: &Value) -> (Cluster, String) {
+pub(super) fn site(settings: &Value) -> (Cluster, String) {
     let host = ports::free(1)[0].ip();
     let site = Cluster::plan(1, 2)
         .edge_keys(&format!("jobs.hosts = ['{host}']"))
@@ -34,7 +34,7 @@ fn state(edge: SocketAddr, query: &str) -> Value {
 }
 
 /// The frames in the segments that a playlist lists.
-fn listed_frames(edge: SocketAddr, folder: &str, playlist: &str) -> Vec<FrameId> {
+pub(super) fn listed_frames(edge: SocketAddr, folder: &str, playlist: &str) -> Vec<FrameId> {
     let playlist = view(edge, &format!("{folder}/{playlist}")).into_success();
     let playlist = String::from_utf8(playlist.unwrap_or_default()).unwrap();
     let names = playlist.lines().filter(|it| !it.starts_with('#'));

@@ -20,7 +20,7 @@ use tokio::sync::mpsc;
 
 use super::subscription::{Debt, Subscription, deliver};
 use super::{
-    COMMAND_BATCH, Command, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, reason,
+    COMMAND_BATCH, Command, Count, LinkEvent, LinkHandle, PublishEvent, Receivers, Uplink, reason,
 };
 use crate::origins::Origins;
 use edge_observe::trace::{DeliverySpan, SentSample};
@@ -160,6 +160,7 @@ pub(super) async fn write(
                 | Command::Subscribe { .. }
                 | Command::Unsubscribe { .. }
                 | Command::Credit(_)
+                | Command::Count(_)
                 | Command::Use) => {
                     // Commands keep their order with frames.
                     batch.send(out, &ends.origin, left + inbox.len()).await?;
@@ -208,6 +209,7 @@ fn control(
                 follows: follows.map_or_else(String::new, |place| place.text()),
                 completes: completes.unwrap_or_default().0,
                 requested: fabric::convert::record(record).into(),
+                counts: true,
                 is_fallback,
             })
         }
@@ -266,6 +268,7 @@ fn control(
             to_origin::Body::Unsubscribe(v1::Unsubscribe { id })
         }
         Command::Credit(credit) => to_origin::Body::Credit(credit),
+        Command::Count(count) => to_origin::Body::Count(count),
         Command::Use => to_origin::Body::Load(v1::Load::default()),
         Command::Frames { .. } | Command::Tail(_) => return None,
     })
@@ -304,6 +307,11 @@ pub(super) async fn read(
                 let local =
                     local.and_then(|id| Some(routes.lock().subscriptions.get(&id)?.stream.clone()));
                 tell_publisher(wire.id, PublishEvent::Demand(link.id(), wire.into(), local));
+                None
+            }
+            Some(to_edge::Body::Count(asked)) => {
+                let count = Count::new(link.clone(), asked);
+                tell_publisher(asked.id, PublishEvent::Count(count));
                 None
             }
             Some(to_edge::Body::Recorded(recorded)) => handle_recorded(recorded, routes, link.id()),

@@ -38,6 +38,29 @@ impl Uplink {
     }
 }
 
+/// An origin's question for the first open frame of a publish.
+#[derive(Debug)]
+pub struct Count {
+    link: LinkHandle,
+    asked: v1::Count,
+}
+
+impl Count {
+    pub(super) const fn new(link: LinkHandle, asked: v1::Count) -> Self {
+        Self { link, asked }
+    }
+
+    /// `next` is the position that the publisher gives its next frame.
+    pub fn answer(self, next: model::Position) {
+        let next = Some(v1::Resume {
+            epoch: next.epoch.0,
+            next: next.seq,
+        });
+        self.link
+            .send(Command::Count(v1::Count { next, ..self.asked }));
+    }
+}
+
 impl relay::publisher::Uplink for Uplink {
     type Sample = Arc<Sample>;
 

@@ -13,6 +13,7 @@ use session::{Notice, PlayWindow};
 use super::image::{BURSTS, Burst, Shape, at_time, image, message_kind, shown_at};
 use super::recorded::Recorded;
 use super::stream::{Store, WatchedStream};
+use crate::joining;
 use edge_access::{self as access, Grant};
 use edge_observe::trace::{RequestTrace, Watch};
 use edge_transport::rtmfp::Flows;
@@ -113,7 +114,7 @@ impl Play {
             id,
             bookmark: stream.bookmark(),
             stream,
-            view: crate::joining::view(&grant, join_ms),
+            view: joining::above_floor(joining::view(&grant, join_ms), &grant.past()),
             grant,
             tracks,
             is_paused: false,
@@ -142,7 +143,7 @@ impl Play {
             return Err(recording);
         };
         let (audio, video) = recording.wants();
-        let mut view = View::resume_after(last);
+        let mut view = joining::above_floor(View::resume_after(last), &recording.grant().past());
         view.receive_audio(audio);
         view.receive_video(video);
         Ok(Self {
@@ -299,6 +300,7 @@ impl Play {
     }
 
     fn write(&mut self, transport: &mut Transport, watch: &mut Watch) -> Next {
+        joining::follow_floor(&mut self.view, || self.grant.past());
         match transport {
             Transport::Bytes(bytes) => {
                 if !bytes.has_room_for_media() {
@@ -650,7 +652,7 @@ mod tests {
         let key = StreamKey::at_path(model::VhostName::default_vhost(), "live/a").unwrap();
         let (streams, _requests) = edge_cluster::streams::channel();
         let subscription = streams.subscribe(key.clone(), std::sync::Arc::new(Ignored), None);
-        let grant = Grant::play_as_server(key.clone());
+        let grant = Grant::play_in_test(key.clone());
         let stream = Rc::new(WatchedStream::new(
             key,
             WatchId(1),

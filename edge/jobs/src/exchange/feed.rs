@@ -9,7 +9,7 @@ use super::Setup;
 use super::membership::Membership;
 use super::pace::Pace;
 use crate::job::Job;
-use edge_access::Grant;
+use edge_access::{Grant, Outlet, Play};
 use edge_egress::{Next, Reader};
 
 /// Publishes the stream in the group whenever it is published in the cluster. If the attempt `resumes`, it begins some
@@ -17,16 +17,24 @@ use edge_egress::{Next, Reader};
 ///
 /// # Errors
 /// Always: why the membership has ended.
-pub(super) async fn run(job: &Job, setup: &Setup, resumes: bool) -> Result<!, Error> {
-    job.until_not_rehearsed().await;
-    let (readers, grant) = (
-        &job.context.readers,
-        Grant::play_for_audience(&job.context.gate, job.stream.clone()),
-    );
+pub(super) async fn run(job: &Job, setup: &Setup, mut resumes: bool) -> Result<!, Error> {
+    loop {
+        let grant = job.grant_for(Outlet::Public).await;
+        tokio::select! {
+            biased;
+            () = job.until_ended(&grant) => {}
+            ended = feed(job, setup, &grant, resumes) => return ended,
+        }
+        resumes = false;
+    }
+}
+
+async fn feed(job: &Job, setup: &Setup, grant: &Grant<Play>, resumes: bool) -> Result<!, Error> {
+    let readers = &job.context.readers;
     // The stream arrives while this edge joins.
-    let mut reader = match resumes && !grant.is_past_closed() {
-        true => readers.join_past(&grant),
-        false => readers.join(&grant),
+    let mut reader = match resumes {
+        true => readers.join_past(grant),
+        false => readers.join(grant),
     };
     let mut member = Membership::begin(setup).await?;
     loop {
@@ -49,7 +57,7 @@ pub(super) async fn run(job: &Job, setup: &Setup, resumes: bool) -> Result<!, Er
             ended = member.watch() => return ended,
         }
         published.end().await?;
-        reader = readers.join(&grant);
+        reader = readers.join(grant);
     }
 }
 

@@ -58,7 +58,7 @@ struct Published<'a> {
 
 impl<'a> Standby<'a> {
     pub(super) fn new(job: &'a Job, setup: &'a Setup) -> Self {
-        let grant = Grant::play_as_server(job.stream.clone());
+        let grant = job.grant_within(&job.stream);
         Self {
             job,
             setup,

@@ -360,7 +360,8 @@ fn invalid_name(name: &str) -> Failure {
 /// The grant for a VOD file or a recording in the fallback of the stream `shown_on`.
 fn grant(context: &Context, name: &str, shown_on: &StreamKey) -> Result<Grant<Play>, Failure> {
     let file = super::named(name).ok_or_else(|| invalid_name(name))?;
-    Ok(Grant::play_as_fallback(&context.gate, file, shown_on))
+    Grant::replay_for(&context.gate, shown_on, file)
+        .ok_or_else(|| unusable_file(name, "it belongs to a private channel"))
 }
 
 /// The segments of a VOD file or a recording, and the grant that opens them.

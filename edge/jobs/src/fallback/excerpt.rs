@@ -64,11 +64,14 @@ impl Review {
         let position = context.recordings.confirmed_position().await;
         let mut is_open = position.is_some() && !excerpt.is_withdrawn();
         if is_open && std::mem::replace(&mut self.open_at, position) != position {
-            let grant =
-                Grant::play_as_fallback(&context.gate, excerpt.recording.clone(), &job.stream);
-            let is_withdrawn =
-                (context.recordings).is_withdrawn(&grant, &excerpt.entries, &mut self.generation);
-            is_open = !boxed(is_withdrawn).await;
+            let (recordings, generation) = (&context.recordings, &mut self.generation);
+            is_open = match Grant::replay_for(&context.gate, &job.stream, excerpt.recording.clone())
+            {
+                Some(grant) => {
+                    !boxed(recordings.is_withdrawn(&grant, &excerpt.entries, generation)).await
+                }
+                None => false,
+            };
         }
         excerpt.is_withdrawn.fetch_or(!is_open, Ordering::Relaxed);
         is_open

@@ -93,6 +93,9 @@ const STEP_MS: u64 = 40;
 /// What servers say when a source begins.
 const STARTED: [&str; 2] = ["NetStream.Play.Reset", "NetStream.Play.Start"];
 
+/// What an edge says when it ends a play whose grant has ended.
+const PLAY_FAILED: &str = "NetStream.Play.Failed";
+
 /// Sources that wait for their turn.
 const QUEUE_MAX: usize = 1024;
 
@@ -447,6 +450,12 @@ impl Relay {
                 self.reporter.say_or_drop(Event::Stream { stream, info });
                 true
             }
+            // An edge ends the plays of a channel at both ends of a rehearsal. A channel that is private now refuses the next play.
+            Ok(Item::Ended(Ended::Failed(code)))
+                if code == PLAY_FAILED && self.is_playing_own_live_stream() =>
+            {
+                self.play_again(&Error::Disconnected).await
+            }
             Ok(Item::Ended(ended)) => {
                 let name = self.playing.take().map(|(piece, _)| piece.name);
                 let name = name.unwrap_or_default();
@@ -456,13 +465,21 @@ impl Relay {
                 }
                 !self.queue.is_empty()
             }
-            Err(error) => {
-                if let Some((piece, _)) = self.playing.take() {
-                    self.queue.push_front(piece);
-                }
-                self.retry(&error).await
-            }
+            Err(error) => self.play_again(&error).await,
         }
+    }
+
+    fn is_playing_own_live_stream(&self) -> bool {
+        self.playing.as_ref().is_some_and(|(piece, _)| {
+            piece.start < 0.0 && matches!(&piece.from, End::Server(place) if place.is_own)
+        })
+    }
+
+    async fn play_again(&mut self, error: &Error) -> bool {
+        if let Some((piece, _)) = self.playing.take() {
+            self.queue.push_front(piece);
+        }
+        self.retry(error).await
     }
 }
 

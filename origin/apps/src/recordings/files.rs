@@ -67,12 +67,13 @@ impl Recordings {
             return Err(Status::not_found("there is no such recording"));
         }
         // A copy would show hidden broadcasts, and a rename without them would lose them.
-        if listing
-            .grouping
-            .for_audience(timeline, Audience::Viewer)
-            .0
-            .entries()
-            != timeline.entries()
+        if self.is_private(&from)
+            || listing
+                .grouping
+                .for_audience(timeline, Audience::Viewer)
+                .0
+                .entries()
+                != timeline.entries()
         {
             return Err(Status::failed_precondition(
                 "the recording has hidden, private or trimmed broadcasts",

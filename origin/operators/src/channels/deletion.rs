@@ -1,4 +1,4 @@
-//! Deletes a channel, unless its media would become public or expire.
+//! Deletes a channel, unless its live stream would become public or its recording would expire.
 
 use api::Error;
 use api::live::check_confirmed;
@@ -23,13 +23,14 @@ impl Channels {
             return Err(Error::Refused(why));
         }
         if row.settings.private {
-            self.check_nothing_opens(name, &row, with_recording).await?;
+            self.check_off_air(name, &row).await?;
         }
         if !with_recording {
             self.check_nothing_expires(name, &row).await?;
         }
         let change = Change::Delete {
             checked: row.settings,
+            with_recording,
         };
         if !with_recording {
             return check_confirmed(&self.change_channel(name, &change).await?.unconfirmed);
@@ -57,30 +58,19 @@ impl Channels {
         check_confirmed(&stored.unconfirmed)
     }
 
-    /// Without its channel, a stream and its recording are as open as the access rules make them.
-    async fn check_nothing_opens(
-        &self,
-        name: &ChannelName,
-        row: &Channel,
-        with_recording: bool,
-    ) -> Result<(), Error> {
+    /// Without its channel, a live stream is as open as the access rules make it.
+    async fn check_off_air(&self, name: &ChannelName, row: &Channel) -> Result<(), Error> {
         let (stream, path) = (name.stream(), name.path());
         if self.is_published(&stream).await? {
             return Err(Error::Refused(format!(
                 "{name} is private and on air: end the broadcast first, also its fallback (`selvage kick {path}`), or make the channel public"
             )));
         }
-        if !with_recording && self.has_recording(&stream).await? {
-            return Err(Error::Refused(format!(
-                "{name} is private and has a recording, which everybody could play afterwards: \
-                 delete the recording with the channel, or make the channel public first"
-            )));
-        }
         for rendition in Vec::from_iter(settings::rendition::streams(name, row)) {
-            if self.is_published(&rendition).await? || self.has_recording(&rendition).await? {
+            if self.is_published(&rendition).await? {
                 return Err(Error::Refused(format!(
                     "{name} is private, and everybody could play its rendition {} afterwards: \
-                     end that publish and delete its recording, or make the channel public first",
+                     end that publish, or make the channel public first",
                     rendition.path()
                 )));
             }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt as _;
-use model::{Epoch, StreamKey};
+use model::{Epoch, Position, StreamKey};
 use node::clock::{Steps, date_ms, now_ms};
 use parking_lot::Mutex;
 use recording::Segment;
 use recording::broadcast::{Broadcast, Clock, Label, Observation, Presence, heartbeat_ms};
 use settings::broadcast::{self, Setup};
-use settings::{Draft, stage};
+use settings::{Draft, past, stage};
 use tokio::sync::{Notify, watch};
 use tracing::{debug, info};
 
@@ -67,8 +67,12 @@ struct Publish {
     seen: Observation,
     /// The Raft log has the end of the publish.
     is_settled: bool,
-    /// `seen.next` is the first frame of a broadcast that begins within the publish, and that the Raft log does not have yet.
+    /// `seen.next` is the first frame of a broadcast that begins within the publish, or the first open frame, and the Raft log does
+    /// not have that frame's number yet.
     is_at_border: bool,
+    /// `None` if the publisher's edge cannot be asked for the first open frame. Otherwise the opening that the edge was last asked
+    /// about, and when to ask again.
+    asked: Option<(Epoch, Instant)>,
 }
 
 impl Publish {
@@ -88,10 +92,28 @@ impl Publish {
         if is_here {
             seen.at_ms = now_ms();
         }
-        let newest = broadcast::newest(&all.raft.tables(), key);
-        let is_at_border = newest.is_some_and(|it| it.awaits_successor());
-        if !(is_at_border && self.is_at_border) {
-            seen.next = hub.next_frame(key, seen.epoch).unwrap_or(seen.next);
+        let tables = all.raft.tables();
+        let (newest, opening) = (
+            broadcast::newest(&tables, key),
+            past::floor(&tables, key).opening,
+        );
+        let awaits_first_frame = past::awaits_first_frame(&tables, key, seen);
+        let is_at_border = awaits_first_frame || newest.is_some_and(|row| row.awaits_successor());
+        let is_counted = seen.opening == opening;
+        if !(is_at_border && self.is_at_border && is_counted)
+            && let Some(next) = hub.next_frame(key, seen.epoch)
+        {
+            seen.next = next;
+            // This origin may have been frozen, and the edge also sends frames late. Closed frames must not count as open.
+            match &mut self.asked {
+                Some(asked) if awaits_first_frame && !is_counted => {
+                    if asked.0 != opening || asked.1 <= Instant::now() {
+                        *asked = (opening, Instant::now() + REVIEW_EVERY);
+                        hub.links().ask_count(self.by, opening);
+                    }
+                }
+                Some(_) | None => seen.opening = opening,
+            }
         }
         self.is_at_border = is_at_border;
         is_here
@@ -153,6 +175,7 @@ impl Broadcasts {
             seen,
             is_settled: false,
             is_at_border: false,
+            asked: None,
         });
         all.sort_by_key(|it| it.seen.epoch);
         carried.due = Instant::now();
@@ -170,6 +193,29 @@ impl Broadcasts {
                 PublishEnd::Unpublished => all[index].end(Presence::Left),
                 PublishEnd::Lost | PublishEnd::Superseded => all[index].end(Presence::Lost),
                 PublishEnd::Moved => drop(all.remove(index)),
+            }
+        });
+    }
+
+    /// The edge of a publication answers when it is asked for the position of its next frame.
+    pub fn note_counting(&self, key: &StreamKey, by: OnLink) {
+        self.change(key, |all| {
+            for publish in all.iter_mut().filter(|publish| publish.by == by) {
+                publish.asked = Some((Epoch(0), Instant::now()));
+            }
+        });
+    }
+
+    /// A publisher's edge has named its next frame, after an opening of the stream.
+    pub fn note_count(&self, key: &StreamKey, opening: Epoch, next: Position) {
+        self.change(key, |all| {
+            for Publish {
+                seen, is_at_border, ..
+            } in all
+            {
+                if seen.epoch == next.epoch && seen.opening < opening {
+                    (seen.next, seen.opening, *is_at_border) = (next.seq, opening, true);
+                }
             }
         });
     }
@@ -339,6 +385,9 @@ impl Broadcasts {
             for publish in carried.publishes.iter_mut().filter(|it| it.is_running()) {
                 if !publish.refresh(self, key) && self.hub.is_over(key, publish.seen.epoch) {
                     publish.end(Presence::Lost);
+                    carried.due = now;
+                }
+                if past::awaits_first_frame(&self.raft.tables(), key, &publish.seen) {
                     carried.due = now;
                 }
             }

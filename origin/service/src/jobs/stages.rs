@@ -15,10 +15,10 @@ const START_TIMEOUT: Duration = Duration::from_secs(12);
 const OBSTACLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Service {
-    /// Waits until no job sends out the stream of a channel in rehearsal. Returns the edges that still report such a job.
+    /// Waits until no job sends a rehearsal or a private channel to an audience that may not get it. Returns the edges that still report such a job.
     pub async fn until_withheld(&self, name: &ChannelName) -> Vec<String> {
         let (path, until) = (name.path(), Instant::now() + END_TIMEOUT);
-        while self.has_channel(name, |it| it.settings.rehearsal) {
+        while self.has_channel(name, |row| row.settings.rehearsal || row.settings.private) {
             let senders = Vec::from_iter(self.state().scheduler.senders(&path).map(str::to_owned));
             if senders.is_empty() || Instant::now() >= until {
                 return senders;

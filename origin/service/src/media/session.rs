@@ -110,6 +110,13 @@ impl Session {
                 }
                 Ok(())
             }
+            Body::Count(v1::Count { id, opening, next }) => {
+                if let Some((publication, next)) = self.publications.get(&id).zip(next) {
+                    let (key, broadcasts) = (publication.stream.key(), self.recorder.broadcasts());
+                    broadcasts.note_count(key, Epoch(opening), next.into());
+                }
+                Ok(())
+            }
             Body::Subscribe(subscribe) => self.subscribe(subscribe),
             Body::Unsubscribe(v1::Unsubscribe { id }) => {
                 self.unsubscribe(id);
@@ -222,6 +229,7 @@ impl Session {
         };
         let (completes, frame_epoch) = (claimed.completes, claimed.frame_epoch());
         let (record, is_fallback) = (convert::record_mode(requested), publish.is_fallback);
+        let counts = publish.counts;
         match self.hub.publish(self.on_link(id), key, claimed) {
             Ok((stream, grant)) => {
                 span.in_scope(|| tracing::info!(next = grant.next, "granted"));
@@ -231,6 +239,9 @@ impl Session {
                 let publish = (stream.key(), epoch, Epoch(publish.began));
                 self.recorder
                     .begin_publish(&self.hub, publish, by, record, is_fallback);
+                if counts {
+                    self.recorder.broadcasts().note_counting(stream.key(), by);
+                }
                 self.show_broadcast(&mut phase, stream.key());
             }
             Err(Refusal { reason, text }) => {

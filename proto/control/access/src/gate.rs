@@ -19,6 +19,7 @@ mod disclosure;
 mod grant;
 mod guesses;
 mod lockouts;
+mod outlets;
 mod passes;
 mod pending;
 mod refusal;
@@ -42,9 +43,10 @@ use self::bans::Bans;
 pub use self::channels::Channel;
 pub use self::disclosure::{CONCEALED, Disclosure, Redaction};
 use self::grant::{Basis, Granted};
-pub use self::grant::{Grant, Opening, Sharing};
+pub use self::grant::{Grant, Sharing};
 use self::guesses::{Guesses, Turn};
 pub use self::lockouts::{Closed, OldKey};
+pub use self::outlets::Outlet;
 use self::pending::{Case, Need};
 pub use self::pending::{Pending, Step};
 pub use self::refusal::{Cause, Refusal};
@@ -112,10 +114,11 @@ pub struct Gate {
     /// The channels that tokens open while they are private.
     admitting_tokens: BTreeSet<ChannelName>,
     pass_secrets: passes::Secrets,
-    rehearsals: rehearsals::Rehearsals,
+    /// The channels that are in rehearsal.
+    rehearsals: BTreeSet<ChannelName>,
+    /// The names of each channel's destinations that are off.
+    stopped_destinations: BTreeMap<ChannelName, Vec<String>>,
     withdrawals: withdrawals::Withdrawals,
-    /// Channels that were private, and the uptime at which they became public or were created again.
-    opened: BTreeMap<ChannelName, Duration>,
     /// Private channels that were deleted, and the uptime until which their streams stay closed.
     deleted: BTreeMap<ChannelName, Duration>,
     /// The applications with a deployed version. They have a script even before an origin has reported that.
@@ -151,9 +154,9 @@ impl Gate {
             stored_suffixes: BTreeMap::new(),
             admitting_tokens: BTreeSet::new(),
             pass_secrets: passes::Secrets::default(),
-            rehearsals: rehearsals::Rehearsals::default(),
+            rehearsals: BTreeSet::new(),
+            stopped_destinations: BTreeMap::new(),
             withdrawals: withdrawals::Withdrawals::default(),
-            opened: BTreeMap::new(),
             deleted: BTreeMap::new(),
             deployed: BTreeSet::new(),
             scripted: BTreeSet::new(),
@@ -317,6 +320,11 @@ impl Gate {
                 return Ok(Need::Time(until));
             }
             if self.lacks_knowledge(case, now)? {
+                return Ok(Need::Time(case.deadline));
+            }
+            self.check_open(&case.asked)?;
+        } else if let Wanted::Play(stream) = &case.asked.wanted {
+            if self.is_privacy_unknown(stream) && now.uptime < case.deadline {
                 return Ok(Need::Time(case.deadline));
             }
             self.check_open(&case.asked)?;
@@ -536,25 +544,32 @@ impl Gate {
     }
 
     fn review_granted(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {
-        if !granted.asked.caller.is_server {
-            let was_withheld = granted.terms.is_withheld;
-            self.review_terms(granted, now)?;
-            self.invite(&granted.asked, &mut granted.terms, now);
-            if granted.terms.is_withheld != was_withheld {
-                // The terms stay as they were, so that the next review fails, too.
-                granted.terms.is_withheld = was_withheld;
-                return Err(rehearsals::changed(!was_withheld));
+        let was_withheld = granted.terms.is_withheld;
+        match (&granted.terms.outlet, &granted.asked.wanted) {
+            (Some(outlet), Wanted::Play(stream)) => {
+                granted.terms.is_withheld = !self.is_open_to(outlet, stream, now);
             }
+            _ if granted.terms.is_unrequested => {}
+            (_, wanted) if granted.asked.caller.is_server && !wanted.is_play() => {}
+            _ => {
+                self.review_terms(granted, now)?;
+                self.invite(&granted.asked, &mut granted.terms, now);
+            }
+        }
+        if granted.terms.is_withheld != was_withheld {
+            // The terms stay as they were, so that the next review fails, too.
+            granted.terms.is_withheld = was_withheld;
+            return Err(rehearsals::changed(!was_withheld));
         }
         Ok(())
     }
 
     fn review_terms(&self, granted: &mut Granted, now: Now) -> Result<(), Refusal> {
         let caller = &granted.asked.caller;
-        if self.policy.refuses(caller.peer.ip()) {
+        if !caller.is_server && self.policy.refuses(caller.peer.ip()) {
             return Err(Refusal::banned());
         }
-        if self.bans.has_kicked(caller.peer.ip(), granted.kicks) {
+        if !caller.is_server && self.bans.has_kicked(caller.peer.ip(), granted.kicks) {
             return Err(Refusal::kicked());
         }
         self.check_open(&granted.asked)?;

@@ -39,6 +39,8 @@ pub struct Scheduler {
     paused: BTreeSet<String>,
     /// The streams that no job may send out.
     rehearsed: BTreeSet<String>,
+    /// The streams that only their own destinations get.
+    private: BTreeSet<String>,
     /// The streams whose poster must be on air, each with the time of that request.
     starting_soon: BTreeMap<String, u64>,
     catalog: Catalog,

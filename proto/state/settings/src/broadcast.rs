@@ -15,7 +15,7 @@ use recording::{Marks, Recording, Segment, Started, Witnessed};
 pub use self::conversion::{convert, unconverted};
 pub(crate) use self::withdrawals::withdrawals;
 use crate::channel::Channel;
-use crate::{chat, erasure, record, rendition};
+use crate::{chat, erasure, past, record, rendition};
 
 /// How long the row of a broadcast stays after its end, also without a recording.
 const KEPT_MS: u64 = 90 * DAY_MS;
@@ -197,8 +197,13 @@ pub fn change(
     change: impl FnOnce(&mut Broadcast),
 ) -> Broadcast {
     let mut row = draft.get(&key(stream, row)).unwrap_or_else(|| row.clone());
+    let earlier = row.clone();
     change(&mut row);
     put(draft, stream, &row);
+    let closes = |newest| withdrawals::closes_running(&earlier, &row, &newest);
+    if newest(draft.peek(), stream).is_some_and(closes) {
+        past::close(draft, stream);
+    }
     row
 }
 
@@ -207,6 +212,7 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
     if crate::position(draft.peek()).is_none() || setup.log == 0 {
         return;
     }
+    let is_counted = past::observe(draft, stream, seen);
     let channel = ChannelName::of(stream).and_then(|it| draft.get::<Channel>(it.as_str()));
     let terms = Terms {
         log: setup.log,
@@ -220,6 +226,9 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
     let before = newest(draft.peek(), stream);
     if let Some(row) = &before {
         let _ = draft.get::<Broadcast>(&key(stream, row));
+        if !is_counted && row.awaits_successor() && row.last_epoch() == seen.epoch {
+            return;
+        }
     }
     let tables = draft.peek();
     let version = |row| tables.get::<Broadcast>(&key(stream, row)).version;
@@ -307,13 +316,42 @@ pub(crate) fn open_private(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u6
     });
 }
 
+/// Hides the stream's broadcasts that are at least as closed as `least`. Only an operator can show them again.
+pub(crate) fn hide_all(draft: &mut Draft<'_>, stream: &StreamKey, least: Visibility, now_ms: u64) {
+    draft.depend_on::<Broadcast>(&prefix(stream));
+    let (edit, hidden) = (Edit::to(Visibility::Hidden), least..Visibility::Hidden);
+    for row in own_rows(draft.peek(), stream).1 {
+        if hidden.contains(&row.visibility()) && !row.is_deleted {
+            change(draft, stream, &row, |row| row.edit(&edit, row.log, now_ms));
+        }
+    }
+    if draft
+        .peek()
+        .get::<Recording>(&stream.to_string())
+        .row
+        .is_none()
+    {
+        return;
+    }
+    change_unlabelled(draft, stream, |row| {
+        for visibility in [&mut row.recorded, &mut row.imported] {
+            if hidden.contains(visibility) {
+                *visibility = Visibility::Hidden;
+            }
+        }
+    });
+}
+
 /// The channel is deleted, so the recordings of its renditions cannot follow it any more.
-pub(crate) fn detach_renditions(draft: &mut Draft<'_>, name: &ChannelName, row: &Channel) {
-    let (least, closing) = rows(draft.peek(), &name.stream()).for_renditions();
+pub(crate) fn hide_renditions(
+    draft: &mut Draft<'_>,
+    name: &ChannelName,
+    row: &Channel,
+    now_ms: u64,
+) {
     for stream in rendition::streams(name, row) {
         if draft.get::<Recording>(&stream.to_string()).is_some() {
-            change_unlabelled(draft, &stream, |it| it.recorded = it.recorded.max(least));
-            closing.iter().for_each(|it| put(draft, &stream, it));
+            hide_all(draft, &stream, Visibility::Public, now_ms);
         }
     }
 }
@@ -322,6 +360,9 @@ pub(crate) fn detach_renditions(draft: &mut Draft<'_>, name: &ChannelName, row: 
 pub fn note_erased(draft: &mut Draft<'_>, stream: &StreamKey, live: Option<Epoch>, now_ms: u64) {
     erasure::note(draft, stream);
     let row = newest(draft.peek(), stream);
+    if (row.as_ref()).is_some_and(|row| row.presence == Presence::OnAir) {
+        past::close(draft, stream);
+    }
     if let Some(row) = row.filter(|it| live.is_none() || it.presence == Presence::Left) {
         change(draft, stream, &row, |it| it.close(Ending::Edited, now_ms));
     }
@@ -382,6 +423,10 @@ pub fn prune(draft: &mut Draft<'_>, now_ms: u64) -> bool {
     for key in &keys {
         let _ = draft.get::<Recording>(stream_of(key));
         draft.remove::<Broadcast>(key);
+        let (stream, prefix) = (stream_of(key), format!("{}\t", stream_of(key)));
+        if draft.peek().keys::<Broadcast>(&prefix).next().is_none() {
+            past::forget(draft, stream);
+        }
     }
     keys.len() == PRUNED_MAX
 }

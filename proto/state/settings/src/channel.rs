@@ -144,10 +144,20 @@ impl Channel {
         })
     }
 
-    /// The part of the row that edges get. The secrets of jobs go only to their workers, and only origins record.
+    /// The part of the row that edges get. The secrets of jobs go only to their workers, so the row names only the destinations that
+    /// are off. Only origins record.
     #[must_use]
     pub fn for_edges(mut self) -> Self {
-        (self.jobs, self.record, self.settings.keep_seconds) = (Vec::new(), None, None);
+        (self.record, self.settings.keep_seconds) = (None, None);
+        self.jobs.retain(|job| job.definition.is_off);
+        for job in &mut self.jobs {
+            let definition = Definition {
+                name: std::mem::take(&mut job.definition.name),
+                is_off: true,
+                ..Definition::default()
+            };
+            (job.definition, job.written) = (definition, 0);
+        }
         self
     }
 

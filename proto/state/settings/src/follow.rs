@@ -26,7 +26,7 @@ use crate::key::{Key, Named};
 use crate::link::Link;
 
 /// The tables that every edge has a copy of.
-pub const FOLLOWED: [&str; 15] = [
+pub const FOLLOWED: [&str; 16] = [
     Channel::TABLE,
     crate::chat::Current::TABLE,
     Link::TABLE,
@@ -37,6 +37,7 @@ pub const FOLLOWED: [&str; 15] = [
     Deployment::TABLE,
     Scripted::TABLE,
     Broadcast::TABLE,
+    crate::past::Opening::TABLE,
     Unlabelled::TABLE,
     Started::TABLE,
     Tickets::TABLE,
@@ -192,6 +193,8 @@ pub struct ForGate {
     channels: Vec<(ChannelName, Option<Visibility>)>,
     /// Whether each changed channel is in rehearsal.
     rehearsals: Vec<(ChannelName, bool)>,
+    /// The destinations of each changed channel that are off.
+    stopped: Vec<(ChannelName, Vec<String>)>,
     /// Whether each changed channel admits tokens, and the secret of its passes.
     credentials: Vec<(ChannelName, bool, Option<Hash>)>,
     /// A deleted channel is not listed, because its renditions stay closed for a while.
@@ -228,6 +231,13 @@ impl ForGate {
             let is_on = channel.flatten().is_some_and(|it| it.settings.rehearsal);
             Some((row.path.key::<Channel>()?.parse().ok()?, is_on))
         });
+        let stopped = after.since(before, Channel::TABLE).filter_map(|row| {
+            let channel = row.after.and_then(Stored::row::<Channel>);
+            let jobs = channel.into_iter().flat_map(|channel| channel.jobs);
+            let off = jobs.filter(|job| job.definition.is_off);
+            let names = off.map(|job| job.definition.name).collect();
+            Some((row.path.key::<Channel>()?.parse().ok()?, names))
+        });
         let credentials = after.since(before, Channel::TABLE).filter_map(|row| {
             let channel = row.after.and_then(|it| it.row::<Channel>());
             let admits = channel.as_ref().is_some_and(|it| it.settings.admit_tokens);
@@ -260,6 +270,7 @@ impl ForGate {
                 .collect(),
             channels: channels.collect(),
             rehearsals: rehearsals.collect(),
+            stopped: stopped.collect(),
             credentials: credentials.collect(),
             suffixes: suffixes.collect(),
             deployed: deployed.collect(),
@@ -282,7 +293,10 @@ impl ForGate {
             is_less |= gate.set_channel(name, visibility, now);
         }
         for (name, is_on) in self.rehearsals {
-            is_less |= gate.set_rehearsal(name, is_on, now);
+            is_less |= gate.set_rehearsal(name, is_on);
+        }
+        for (name, rules) in self.stopped {
+            is_less |= gate.set_stopped_destinations(name, rules);
         }
         for (name, admits, secret) in self.credentials {
             is_less |= gate.set_pass_secret(name.clone(), secret);

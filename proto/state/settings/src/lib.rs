@@ -10,6 +10,7 @@
 //! | [`broadcast`] | the broadcasts of channels and recorded streams |
 //! | [`erasure`] | the deletions of whole recordings |
 //! | [`stage`] | a channel's rehearsal, and "starting soon" |
+//! | [`past`] | where the open frames of a live stream begin |
 //! | [`chat`] | the broadcast that has a channel's open chat |
 //! | [`link`] | the share links and previews of channels |
 //! | [`key`], [`ban`] | other issued keys; bans |
@@ -43,6 +44,7 @@ pub mod key;
 pub mod lease;
 pub mod link;
 pub mod migration;
+pub mod past;
 pub mod poster;
 pub mod record;
 mod refusal;

@@ -3,12 +3,13 @@
 use access::channel::ChannelName;
 use jobs::{Definition, Kind};
 use ledger::tables::{Draft, Tables};
+use recording::broadcast::Visibility;
 
 use crate::channel::{CHANNELS_MAX, Changes, Channel, Settings, unknown};
 use crate::key::{self, Key, Named, PUBLISH, SecretHash};
 use crate::link::{self, Link};
 use crate::poster::{Poster, Slot};
-use crate::{Refusal, broadcast, chat, record, rule, stage};
+use crate::{Refusal, broadcast, chat, past, record, rendition, rule, stage};
 
 /// A request that changes one channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,10 +23,12 @@ pub enum Change {
     },
     /// Changes some settings.
     Set(Changes),
-    /// Deletes the channel with its stream key, links, poster, rules and chats.
+    /// Deletes the channel with its stream key, links, poster, rules and chats, and hides its recordings.
     Delete {
         /// The settings for which the caller has checked that no media becomes public or expires.
         checked: Settings,
+        /// The same transaction deletes the recording of the channel's stream, so that recording needs no hiding.
+        with_recording: bool,
     },
     /// Replaces the stream key.
     NewKey {
@@ -83,8 +86,8 @@ pub struct Changed {
     pub added_rule: Option<String>,
     /// The names of the rules that were removed.
     pub removed_rules: Vec<String>,
-    /// The name of the rule that was turned off.
-    pub stopped_rule: Option<String>,
+    /// The names of the rules that were turned off.
+    pub stopped_rules: Vec<String>,
     /// A rehearsal has begun or ended, or the visibility has changed.
     pub has_switched: bool,
     /// The new recording command.
@@ -122,7 +125,10 @@ pub fn change(
     match change {
         Change::Create { settings, secret } => edit.create(settings, secret)?,
         Change::Set(settings) => edit.set(row, settings)?,
-        Change::Delete { checked } => edit.delete(row, checked)?,
+        Change::Delete {
+            checked,
+            with_recording,
+        } => edit.delete(row, checked, *with_recording)?,
         Change::NewKey { secret, grace } => edit.replace_key(row, secret, *grace),
         Change::SetImage(slot, image) => edit.set_image(row, *slot, image.as_ref())?,
         Change::AddLink { id, link } => link::add(edit.draft, name, id, link)?,
@@ -137,7 +143,12 @@ pub fn change(
     }
     let mut changed = edit.changed;
     let after = draft.get::<Channel>(name.as_str());
-    changed.concerns_edges |= before.map(Channel::for_edges) != after.map(Channel::for_edges)
+    // A request about a destination waits for the destination's worker instead.
+    let enforced = |row: Channel| Channel {
+        jobs: Vec::new(),
+        ..row.for_edges()
+    };
+    changed.concerns_edges |= before.map(enforced) != after.map(enforced)
         || matches!(change, Change::AddLink { .. } | Change::RevokeLink(_));
     Ok(changed)
 }
@@ -196,6 +207,9 @@ impl Edit<'_, '_> {
         self.draft.remove::<record::Command>(&command);
         self.draft.depend_on::<rule::Row>("");
         rule::adopt(self.draft, self.name, &mut row);
+        // Private broadcasts of this name were not made for the links of this channel.
+        let stream = self.name.stream();
+        broadcast::hide_all(self.draft, &stream, Visibility::Private, self.now_ms);
         row.key = Some(match self.take_key(&row) {
             Some(key) => key,
             None => self.new_key(secret),
@@ -223,11 +237,14 @@ impl Edit<'_, '_> {
             row.pass_secret = settings.pass_secret.filter(|_| is_allowed);
         }
         let audience = |it: &Settings| (it.private, it.rehearsal);
-        let before = audience(&row.settings);
+        let before @ (was_private, was_rehearsal) = audience(&row.settings);
         row.settings = settings.apply(row.settings);
         self.changed.has_switched = audience(&row.settings) != before;
         if self.changed.has_switched {
             broadcast::switch(self.draft, &stream, self.now_ms);
+        }
+        if !row.settings.rehearsal && (was_rehearsal || was_private && !row.settings.private) {
+            past::close(self.draft, &stream);
         }
         if settings.open_broadcasts == Some(true) {
             broadcast::open_private(self.draft, &stream, self.now_ms);
@@ -238,10 +255,34 @@ impl Edit<'_, '_> {
             chat::follow(self.draft, self.name, &newest);
         }
         self.store(&row);
+        if row.settings.private && !was_private {
+            self.stop_destinations(&row)?;
+        }
         Ok(())
     }
 
-    fn delete(&mut self, row: Channel, checked: &Settings) -> Result<(), Refusal> {
+    /// Turns off the pushes that name the channel's stream or one of its published renditions.
+    fn stop_destinations(&mut self, row: &Channel) -> Result<(), Refusal> {
+        let streams = rendition::streams(self.name, row).chain([self.name.stream()]);
+        let paths = Vec::from_iter(streams.map(|stream| stream.path()));
+        self.draft.depend_on::<rule::Row>("");
+        for rule::Stored { rule, .. } in rule::all(self.draft.peek()) {
+            let only = rule.about.streams.only();
+            let is_own = paths.iter().any(|path| only == Some(path));
+            if is_own && rule.about.kind == Kind::Push && !rule.definition.is_off {
+                rule::switch(self.draft, &rule.about.name, false)?;
+                self.changed.stopped_rules.push(rule.about.name);
+            }
+        }
+        Ok(())
+    }
+
+    fn delete(
+        &mut self,
+        row: Channel,
+        checked: &Settings,
+        with_recording: bool,
+    ) -> Result<(), Refusal> {
         let decisive = |it: &Settings| (it.private, it.rehearsal, it.keep_seconds);
         if decisive(&row.settings) != decisive(checked) {
             let why = format!("{} was changed meanwhile: try again", self.name);
@@ -251,15 +292,16 @@ impl Edit<'_, '_> {
         self.remove_rules(rules);
         self.take_key(&row);
         link::revoke_all(self.draft, self.name);
-        // A later channel of this name must not continue a broadcast whose chat is deleted.
-        let has_chats = self
-            .draft
-            .get::<chat::Current>(self.name.as_str())
-            .is_some();
-        if row.settings.private || row.settings.rehearsal || has_chats {
-            broadcast::switch(self.draft, &self.name.stream(), self.now_ms);
+        // A later channel of this name must neither continue nor show what this one has sent.
+        let stream = self.name.stream();
+        broadcast::switch(self.draft, &stream, self.now_ms);
+        if row.settings.private || row.settings.rehearsal {
+            past::close(self.draft, &stream);
         }
-        broadcast::detach_renditions(self.draft, self.name, &row);
+        if !with_recording {
+            broadcast::hide_all(self.draft, &stream, Visibility::Public, self.now_ms);
+        }
+        broadcast::hide_renditions(self.draft, self.name, &row, self.now_ms);
         chat::erase(self.draft, self.name, None);
         self.draft.remove::<Channel>(self.name.as_str());
         for image in row.images() {
@@ -350,7 +392,7 @@ impl Edit<'_, '_> {
     fn switch_destination(&mut self, given: &str, is_on: bool) -> Result<(), Refusal> {
         let name = self.destination(given)?;
         rule::switch(self.draft, &name, is_on)?;
-        self.changed.stopped_rule = (!is_on).then_some(name);
+        self.changed.stopped_rules.extend((!is_on).then_some(name));
         Ok(())
     }
 

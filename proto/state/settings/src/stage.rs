@@ -22,6 +22,8 @@ use crate::{Refusal, broadcast, record, rendition};
 pub struct Stages {
     /// Includes published renditions.
     pub rehearsed: BTreeSet<String>,
+    /// The streams of private channels, with their published renditions.
+    pub private: BTreeSet<String>,
     /// Each stream with [`starting_ms`](crate::channel::Cues::starting_ms).
     pub starting_soon: BTreeMap<String, u64>,
 }
@@ -31,9 +33,15 @@ pub struct Stages {
 pub fn all(tables: &Tables) -> Stages {
     let mut stages = Stages::default();
     for (name, row) in Channel::all(tables) {
+        let paths = || {
+            let renditions = rendition::streams(&name, &row).map(|stream| stream.path());
+            renditions.chain([name.path()])
+        };
         if row.settings.rehearsal {
-            let renditions = rendition::streams(&name, &row).map(|it| it.path());
-            stages.rehearsed.extend(renditions.chain([name.path()]));
+            stages.rehearsed.extend(paths());
+        }
+        if row.settings.private {
+            stages.private.extend(paths());
         }
         if row.settings.starting_soon {
             stages

@@ -5,6 +5,7 @@ mod chats;
 mod closures;
 mod following;
 mod migration;
+mod outlets;
 mod stages;
 mod withdrawals;
 
@@ -78,7 +79,7 @@ impl Log {
 
     fn delete(&mut self, channel: &str) {
         let checked = self.row(channel).settings;
-        self.change(channel, &Change::Delete { checked }).unwrap();
+        self.change(channel, &deletion(checked)).unwrap();
     }
 
     fn row(&self, channel: &str) -> Channel {
@@ -114,6 +115,13 @@ fn creation(channel: &str, private: bool) -> Change {
             hash: hash(channel),
             id: "1f".to_owned(),
         },
+    }
+}
+
+const fn deletion(checked: crate::channel::Settings) -> Change {
+    Change::Delete {
+        checked,
+        with_recording: false,
     }
 }
 

@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use flv::Tracks;
-use model::{Class, Frame, Kind, MediaTime, Position, Sequenced, Slot};
+use model::{Class, Floor, Frame, Kind, MediaTime, Position, Sequenced, Slot};
 
 use crate::backlog::{Backlog, Read};
 use crate::cursor::{Cursor, JoinAt};
@@ -18,6 +18,8 @@ use crate::limits::JOIN_MS;
 pub struct View {
     cursor: Cursor,
     selection: Selection,
+    /// `None` once the view has read an open frame.
+    floor: Option<Floor>,
     past: Past,
 }
 
@@ -41,6 +43,22 @@ impl View {
             cursor: Cursor::join_within(join_ms),
             ..Self::default()
         }
+    }
+
+    /// Leaves out the frames that `floor` covers. A later call replaces the floor.
+    pub const fn set_floor(&mut self, floor: Floor) {
+        self.floor = Some(floor);
+    }
+
+    /// Whether the view has read no open frame since [`Self::set_floor`]. Its owner must keep the floor up to date until then.
+    #[must_use]
+    pub const fn needs_floor(&self) -> bool {
+        self.floor.is_some()
+    }
+
+    fn is_closed(&mut self, Sequenced { at, frame }: &Sequenced) -> bool {
+        self.floor.take_if(|floor| !floor.covers(*at));
+        self.floor.is_some() && frame.class != Class::Config
     }
 
     /// Leaves out the frames from the key frame at which the player joins until the next one. A player that waits for a
@@ -87,6 +105,7 @@ impl View {
         Self {
             cursor,
             selection,
+            floor: None,
             past: Past::Read,
         }
     }
@@ -104,7 +123,7 @@ impl View {
     pub fn read<'a>(&mut self, backlog: &'a Backlog) -> Read<'a> {
         loop {
             match backlog.read(&mut self.cursor) {
-                Read::Frame(item) if self.withholds(item) => {}
+                Read::Frame(item) if self.withholds(item) || self.is_closed(item) => {}
                 Read::Frame(item) if !self.selection.admits(item, backlog.is_keyless(item.at)) => {}
                 read @ (Read::Frame(_) | Read::Pending) => return read,
                 Read::InForce { frame, .. } if !self.selection.tracks.has(frame) => {
@@ -352,6 +371,33 @@ mod tests {
         let expected = [b"\x90av01c", b"\x91av01k", b"\xa1av01e"].map(|it| &it[..]);
         assert_eq!(played(&backlog, Tracks::First).0, expected);
         assert_eq!(played(&backlog, Tracks::All).0.len(), 7);
+    }
+
+    #[test]
+    fn a_player_gets_the_configuration_and_then_frames_from_the_first_open_key_frame() {
+        let backlog = backlog(&[
+            b"\x90av01c",
+            b"\x91av01closed",
+            b"\xa1av01closed",
+            b"\xa1av01undecodable",
+            b"\x91av01k",
+            b"\xa1av01d",
+        ]);
+        let played = |first| {
+            let (mut view, mut payloads) = (View::from_tail(), Vec::new());
+            let opening = Epoch(2);
+            view.set_floor(Floor { opening, first });
+            while let Read::Frame(item) = view.read(&backlog) {
+                payloads.push(&item.frame.payload[5..]);
+            }
+            (payloads.concat(), view.needs_floor())
+        };
+        let epoch = Epoch(1);
+        assert_eq!(played(None), (b"c".to_vec(), true));
+        assert_eq!(
+            played(Some(Position { epoch, seq: 3 })),
+            (b"ckd".to_vec(), false)
+        );
     }
 
     #[test]

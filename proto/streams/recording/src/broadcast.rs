@@ -209,6 +209,15 @@ impl Broadcast {
         self.stop = Some(command_ms);
     }
 
+    /// Stops the recording of an [interrupted](Self::is_interrupted) broadcast. The operator expects the encoder back, however it has
+    /// left.
+    pub fn stop_interrupted(&mut self, command_ms: u64) {
+        self.stop_recording(command_ms);
+        if self.presence == Presence::Left {
+            self.presence = Presence::Lost;
+        }
+    }
+
     /// The next publish opens another broadcast.
     pub fn close(&mut self, why: Ending, now_ms: u64) {
         let has_expired = self.presence != Presence::OnAir && self.open_until_ms < now_ms;

@@ -3,7 +3,7 @@
 //! | segment | visibility |
 //! |---|---|
 //! | of a [`Broadcast`] | that of the row; or that of the label, if the label is stricter and not older |
-//! | with a label, but without a row | public if the label says so, and hidden otherwise |
+//! | with a label, but without a row | public if the label says so and [`Unlabelled::recorded`] is not hidden; hidden otherwise |
 //! | without label and row | as [`Unlabelled`] says; hidden unless the log has [`Witnessed`] it |
 
 use bytes::Bytes;
@@ -172,6 +172,7 @@ impl Decisions {
             }
             (Some(row), _) => row.visibility(),
             (None, _) if !self.needs_no_row(segment) => Visibility::Hidden,
+            (None, Some(_)) if self.unlabelled.recorded == Visibility::Hidden => Visibility::Hidden,
             (None, Some(_)) => Visibility::Public,
             (None, None) => self.unlabelled.of(segment.epoch),
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
-use model::{Class, Epoch, FourCc, Frame, MediaTime, Position, Withdrawn};
+use model::{Class, Epoch, Floor, FourCc, Frame, MediaTime, Position, Withdrawn};
 
 use crate::aligner::{Aligner, Selection};
 use crate::cut::{Cut, window_ms};
@@ -37,8 +37,8 @@ pub struct Packager {
     problem: Option<Problem>,
     /// There is no playlist before the frame before this one has come.
     behind: Option<Position>,
-    /// See [`Self::withhold_past`].
-    withholds_past: bool,
+    /// See [`Self::set_floor`].
+    floor: Floor,
     /// See [`Self::withdraw`].
     withdrawn: Withdrawn,
     /// The epoch and the number of the newest segment that was withheld or withdrawn.
@@ -108,25 +108,23 @@ impl Packager {
         for frame in backlog.in_force_at_tail() {
             self.prime_at(tail, frame);
         }
-        let withholds_past = self.withholds_past;
         for seq in tail.seq..=head.seq {
             if let Some(item) = backlog.get(Position { seq, ..tail }) {
                 self.push(item.at, &item.frame);
             }
         }
-        if withholds_past {
-            self.withhold_past();
-        }
         self.drop_withdrawn(self.withdrawn);
     }
 
-    /// Drops all segments, and makes none of the frames that the edge or the origin has kept. Playlists begin at the next boundary.
-    pub fn withhold_past(&mut self) {
-        self.drop_withdrawn(Withdrawn {
-            publishes: Epoch(u64::MAX),
-            ..Withdrawn::default()
+    /// Drops the segments that begin with a frame which `floor` covers, and makes no such segment from now on.
+    pub fn set_floor(&mut self, floor: Floor) {
+        self.floor = floor;
+        self.drop_closed(|segment| {
+            floor.covers(Position {
+                epoch: segment.epoch,
+                seq: segment.first,
+            })
         });
-        self.withholds_past = true;
     }
 
     /// Drops the segments of publishes that have become withdrawn. Such a publish may still be running, so the segments that follow
@@ -150,12 +148,15 @@ impl Packager {
         });
     }
 
-    /// A playlist has no gaps, so the segments before a withdrawn one go, too.
     fn drop_withdrawn(&mut self, withdrawn: Withdrawn) {
+        self.drop_closed(|segment| withdrawn.covers(segment.epoch, segment.cut.is_replay()));
+    }
+
+    /// A playlist has no gaps, so the segments before a closed one go, too.
+    fn drop_closed(&mut self, is_closed: impl Fn(&Segment) -> bool) {
         let open = self.open.as_ref().map(|open| &open.segment);
         let all = self.segments.iter().chain(open).enumerate();
-        let covered =
-            all.filter(|(_, segment)| withdrawn.covers(segment.epoch, segment.cut.is_replay()));
+        let covered = all.filter(|(_, segment)| is_closed(segment));
         let Some((index, last)) = covered.last() else {
             return;
         };
@@ -491,10 +492,9 @@ impl Packager {
             return;
         };
         let is_withdrawn = self.withdrawn.covers(at.epoch, layout.is_replay);
-        if (self.withholds_past || is_withdrawn) && self.behind.is_some() {
+        if self.floor.covers(at) || is_withdrawn && self.behind.is_some() {
             return;
         }
-        self.withholds_past = false;
         if self.is_interrupted {
             // Other edges have the whole segment, and playlists must not contradict theirs. So they begin again after it.
             (self.open, self.is_interrupted) = (None, false);

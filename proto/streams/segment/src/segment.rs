@@ -24,6 +24,8 @@ use crate::{silence, timeline};
 #[derive(Clone, Debug)]
 pub(crate) struct Segment {
     pub(crate) epoch: Epoch,
+    /// The number of the frame with which the segment begins.
+    pub(crate) first: u64,
     pub(crate) cut: Cut,
     /// `None` while a track lacks its description.
     pub(crate) tracks: Option<Arc<Tracks>>,
@@ -181,6 +183,7 @@ impl Open {
         let mut this = Self {
             segment: Segment {
                 epoch: beginning.epoch,
+                first: beginning.at.0,
                 cut,
                 // Most segments have the tracks of the one before.
                 tracks: known.map(|(tracks, _)| tracks),

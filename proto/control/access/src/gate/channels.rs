@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use model::StreamKey;
 
-use super::grant::{Basis, Grant, Opening, REVIEW_AFTER, Terms};
+use super::grant::{Basis, REVIEW_AFTER, Terms};
 use super::request::Asked;
 use super::rules::uptime_at;
-use super::{Caller, Cause, Gate, Knowledge, Now, Play, Refusal, Sharing};
+use super::{Caller, Cause, Gate, Knowledge, Now, Refusal, Sharing};
 use crate::channel::{ChannelName, Owner, Suffixes, Visibility, owner, with_suffixes};
 use crate::{Refused, TokenFault, Verb};
 
@@ -42,9 +42,6 @@ const DELETED: &str = "This private channel was deleted. Its name is free again 
 /// How long the stream of a deleted private channel stays closed. An edge keeps the last HLS segments for about 30 s.
 const CLOSED_AFTER_DELETION: Duration = Duration::from_secs(60);
 
-/// How long an edge or an origin may keep frames for players that join, also while it waits for a lost publisher.
-pub(super) const PAST_KEPT: Duration = Duration::from_secs(60);
-
 pub(super) const UNCONFIRMED: &str = "The server cannot check keys, because no origin with a majority has answered yet. Try again later.";
 
 impl Gate {
@@ -68,24 +65,12 @@ impl Gate {
         visibility: Option<Visibility>,
         now: Now,
     ) -> bool {
-        if visibility.is_some() && self.deleted.contains_key(&name) {
-            self.opened.insert(name.clone(), now.uptime);
-        }
         self.deleted
             .retain(|deleted, until| now.uptime < *until && *deleted != name);
         let before = match visibility {
             Some(visibility) => self.channels.insert(name.clone(), visibility),
             None => self.channels.remove(&name),
         };
-        match (before, visibility) {
-            (Some(Visibility::Private), Some(Visibility::Public)) => {
-                self.opened.insert(name.clone(), now.uptime);
-            }
-            (_, None) => {
-                self.opened.remove(&name);
-            }
-            _ => {}
-        }
         if (before, visibility) == (Some(Visibility::Private), None) {
             self.deleted
                 .insert(name, now.uptime + CLOSED_AFTER_DELETION);
@@ -104,15 +89,6 @@ impl Gate {
             return self.stored_suffixes.remove(&name).is_some();
         }
         self.stored_suffixes.insert(name, suffixes.clone()) != Some(suffixes)
-    }
-
-    /// The grant for a recording that the fallback of the stream `shown_on` repeats. Only a private channel shows private broadcasts.
-    #[must_use]
-    pub fn play_as_fallback(&self, recording: StreamKey, shown_on: &StreamKey) -> Grant<Play> {
-        let visibility = ChannelName::of(shown_on).and_then(|it| self.channels.get(&it).copied());
-        let mut grant = Grant::play_as_server(recording);
-        grant.granted.terms.is_invited = visibility == Some(Visibility::Private);
-        grant
     }
 
     /// Sets whether tokens open a channel while it is private. Returns whether grants must be reviewed.
@@ -197,7 +173,6 @@ impl Gate {
             terms.until = None;
         }
         terms.is_invited = invitation.is_some();
-        terms.opening = terms.stream.as_ref().and_then(|it| self.opening(it, now));
         if let Some(invitation) = invitation {
             terms.sharing = terms.sharing.max(invitation.sharing);
             terms.is_invitation_limited = invitation.at_once.is_some();
@@ -207,19 +182,8 @@ impl Gate {
         self.withhold(asked, terms, now);
     }
 
-    fn opening(&self, stream: &StreamKey, now: Now) -> Option<Opening> {
-        let stream = (!self.opened.is_empty()).then_some(stream)?;
-        let at = *self.opened.get(&self.owner_of(stream)?)?;
-        let is_recent = now.uptime < at + PAST_KEPT;
-        Some(Opening {
-            at,
-            is_recent,
-            follows_rehearsal: false,
-        })
-    }
-
     /// Whether the edge may still have media of a private channel that had this stream.
-    fn was_deleted(&self, stream: &StreamKey, now: Now) -> bool {
+    pub(super) fn was_deleted(&self, stream: &StreamKey, now: Now) -> bool {
         let closed = |name: &str| {
             let until = self.deleted.get(name)?;
             (now.uptime < *until).then_some(Visibility::Private)
@@ -233,6 +197,10 @@ impl Gate {
     /// Whether a stream is, or may be, private.
     pub(super) fn needs_link(&self, stream: &StreamKey) -> bool {
         !matches!(self.privacy(stream), Privacy::Ruled)
+    }
+
+    pub(super) fn is_private(&self, stream: &StreamKey) -> bool {
+        matches!(self.privacy(stream), Privacy::Private(_))
     }
 
     pub(super) fn is_privacy_unknown(&self, stream: &StreamKey) -> bool {

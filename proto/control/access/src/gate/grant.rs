@@ -6,7 +6,7 @@ use std::time::Duration;
 use model::{StreamKey, Withdrawn};
 
 use super::request::{Asked, Wanted};
-use super::{Caller, Connect, Now, Play, Publish, ScriptAccess};
+use super::{Caller, Connect, Now, Outlet, Play, Publish, ScriptAccess};
 use crate::operations::{self, Allowed, Identity, Rights};
 use crate::pattern::is_in_folders;
 use crate::{AtOnce, Key, Refused, Verb};
@@ -42,9 +42,12 @@ pub(super) struct Terms {
     pub(super) is_invited: bool,
     /// The token that invites the viewer has a quota.
     pub(super) is_invitation_limited: bool,
-    pub(super) opening: Option<Opening>,
     pub(super) withdrawn: Withdrawn,
-    /// The live stream is a rehearsal, and the viewer has no preview.
+    /// A part of the server has the grant without a request. Unless the grant names an outlet, a review keeps it.
+    pub(super) is_unrequested: bool,
+    /// The outlet that holds the grant, if no client does.
+    pub(super) outlet: Option<Outlet>,
+    /// The live stream is a rehearsal and the viewer has no preview, or the stream is closed to the outlet.
     pub(super) is_withheld: bool,
     /// The user that has logged in with this request.
     pub(super) user: Option<(String, Key)>,
@@ -77,17 +80,6 @@ pub enum Sharing {
     Private,
     /// The client's address or page has allowed it, so only the web origin that has asked may read the response.
     Ambient,
-}
-
-/// The last time that the stream's channel has become public, or has ended a rehearsal. Earlier frames of the live stream are closed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Opening {
-    /// The gate's uptime then.
-    pub at: Duration,
-    /// The frames that are kept for joining players may be older.
-    pub is_recent: bool,
-    /// Those frames may be of a rehearsal, so no link opens them.
-    pub follows_rehearsal: bool,
 }
 
 /// The least time between two reviews of a token's end, in case the system's clock is set back.
@@ -124,10 +116,11 @@ impl<A> Grant<A> {
     }
 
     /// A grant for a part of the server.
-    fn for_server(stream: StreamKey, wanted: fn(StreamKey) -> Wanted) -> Self {
+    pub(super) fn for_server(stream: StreamKey, wanted: fn(StreamKey) -> Wanted) -> Self {
         let (caller, wanted) = (Caller::server(), wanted(stream.clone()));
         let terms = Terms {
             stream: Some(stream),
+            is_unrequested: true,
             ..Terms::default()
         };
         let asked = Asked { caller, wanted };
@@ -264,9 +257,17 @@ impl Grant<Publish> {
 }
 
 impl Grant<Play> {
-    /// The grant with which a part of the server reads a stream.
+    /// The grant for a recording whose audience the caller has authenticated as an operator. The live stream is withheld.
     #[must_use]
-    pub fn play_as_server(stream: StreamKey) -> Self {
+    pub fn play_as_operator(stream: StreamKey) -> Self {
+        let mut grant = Self::for_server(stream, Wanted::Play);
+        grant.granted.terms.is_withheld = true;
+        grant
+    }
+
+    /// The grant of a job whose output stays within the stream, as a rendition does. The gate decides about each reader of that output.
+    #[must_use]
+    pub fn play_within_stream(stream: StreamKey) -> Self {
         Self::for_server(stream, Wanted::Play)
     }
 
@@ -283,16 +284,10 @@ impl Grant<Play> {
         self.granted.terms.is_invited
     }
 
-    /// Whether the live stream must seem off air, because it is a rehearsal.
+    /// Whether the live stream must seem off air, as a rehearsal does.
     #[must_use]
     pub fn is_withheld(&self) -> bool {
         self.granted.terms.is_withheld
-    }
-
-    /// `None` unless the gate has seen the stream's channel become public, or end a rehearsal.
-    #[must_use]
-    pub fn opening(&self) -> Option<Opening> {
-        self.granted.terms.opening
     }
 
     /// The publishes whose past a live output must drop.

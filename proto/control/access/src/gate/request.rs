@@ -129,7 +129,7 @@ impl Caller {
         }
     }
 
-    /// A part of the server, such as a relay or a group member. It may do everything.
+    /// A part of the server, such as a relay or a group member. No rule limits it, but private channels and rehearsals do.
     #[must_use]
     pub fn server() -> Self {
         Self {

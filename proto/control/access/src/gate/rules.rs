@@ -32,11 +32,13 @@ impl Gate {
         match &asked.wanted {
             Wanted::Connect(_) if caller.is_server => Ok(Terms::default()),
             Wanted::Connect(connecting) => self.connection(caller, connecting, now),
-            Wanted::Publish(stream) | Wanted::Play(stream) | Wanted::Delete(stream)
-                if caller.is_server =>
-            {
+            Wanted::Publish(stream) | Wanted::Delete(stream) if caller.is_server => {
                 Ok(open(stream))
             }
+            // A script passes on what it plays, so a channel is as closed to it as to a viewer.
+            Wanted::Play(stream) if caller.is_server => self
+                .by_channel(caller, stream, now)
+                .unwrap_or_else(|| Ok(open(stream))),
             Wanted::Play(stream) | Wanted::Delete(stream) if self.is_named_by_key(stream) => {
                 Err(Refusal::new(Cause::Denied, KEY_AS_NAME_CODE, KEY_AS_NAME))
             }

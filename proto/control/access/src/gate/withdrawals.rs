@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use model::{Epoch, StreamKey, Withdrawn};
 
-use super::channels::PAST_KEPT;
 use super::{Gate, Now};
 use crate::Pattern;
+
+/// How long an edge or an origin may keep frames for players that join, also while it waits for a lost publisher.
+const PAST_KEPT: Duration = Duration::from_secs(60);
 
 /// How many fallback rules are remembered after their removal. Live HLS may still have what such a rule has played.
 const FORMER_RULES_MAX: usize = 256;
@@ -18,8 +20,6 @@ const FORMER_RULES_MAX: usize = 256;
 pub enum Withdrawal {
     /// In the stream's publishes up to this epoch. The broadcast's encoder has left.
     Publishes(String, Epoch),
-    /// In the past of the stream's running publish. Outputs close that past as they do after a rehearsal.
-    Running(String),
     /// In the publishes up to this epoch of each fallback that [replays](Replay) the stream.
     Replays(String, Epoch),
 }
@@ -48,7 +48,6 @@ pub(super) struct Withdrawals {
 struct Recent {
     kept_until: Duration,
     publishes: Epoch,
-    running_at: Option<Duration>,
 }
 
 impl Withdrawals {
@@ -95,7 +94,6 @@ impl Gate {
                 let recent = all.of(stream, now);
                 recent.publishes = recent.publishes.max(last);
             }
-            Withdrawal::Running(stream) => all.of(stream, now).running_at = Some(now.uptime),
             Withdrawal::Replays(stream, last) => {
                 let shown = all.replaying(&stream);
                 (all.replays).retain(|(on, _, until)| now.uptime < *until && !shown.contains(on));
@@ -117,11 +115,6 @@ impl Gate {
             publishes: own.map(|recent| recent.publishes).unwrap_or_default(),
             replays: replays.map(|(_, last, _)| *last).max().unwrap_or_default(),
         }
-    }
-
-    /// The uptime of the stream's newest [`Withdrawal::Running`].
-    pub(super) fn withdrawal_within_publish(&self, stream: &StreamKey) -> Option<Duration> {
-        self.withdrawals_of(stream)?.running_at
     }
 
     /// A published rendition has the withdrawals of its channel.

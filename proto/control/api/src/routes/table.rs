@@ -152,7 +152,7 @@ routes! {
 
     /// Delete a channel with its key, links, poster and own rules
     ///
-    /// 409 for a private channel that is on air, or whose recording would stay.
+    /// Recordings that stay are hidden. 409 for a private channel that is on air.
     DELETE "/channels/{name}" DeleteChannel { path(name: ChannelName) query(DeleteChannelQuery) } -> Done
         => |it| Ok(Request::Channel(it.name, ChannelRequest::Delete { with_recording: it.query.delete_recording }));
 

@@ -1,4 +1,4 @@
-//! Keeps a rehearsal from all destinations, and gives a stream that starts soon its fallback.
+//! Keeps a rehearsal from all destinations and a private channel from all but its own, and gives a stream that starts soon its fallback.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,6 +18,11 @@ impl Scheduler {
         (self.rehearsed, self.starting_soon) = (rehearsed, starting_soon);
     }
 
+    /// Sets the streams of private channels.
+    pub fn set_private(&mut self, private: BTreeSet<String>) {
+        self.private = private;
+    }
+
     /// Whether an operator has turned a rule off.
     #[must_use]
     pub fn is_off(&self, name: &str) -> bool {
@@ -25,9 +30,11 @@ impl Scheduler {
             .is_some_and(|it| it.definition.is_off)
     }
 
-    /// The edges that report a job which would send a rehearsal of this stream out of the cluster.
+    /// The edges that report a job which sends this stream to an audience that may not get it.
     pub fn senders<'a>(&'a self, stream: &'a str) -> impl Iterator<Item = &'a str> {
-        let sends = move |rule: &str| self.about(rule).is_some_and(sends_out);
+        let sends = move |rule: &str| {
+            (self.about(rule)).is_some_and(|about| self.is_withheld(about, stream))
+        };
         let edges = self.edges.values().map(|it| &it.report);
         edges
             .filter(move |it| {
@@ -56,13 +63,16 @@ impl Scheduler {
         Err(job.worker.err().or(failure).map(str::to_owned))
     }
 
-    /// Whether a job of the rule would send out a rehearsal.
+    /// Whether a job of the rule would send out a rehearsal or a private channel. Only a stored push that names the stream has a
+    /// switch, by which an operator can choose the latter.
     pub(super) fn is_withheld(&self, rule: &About, path: &str) -> bool {
         let source = || self.catalog.source_of(path).map(|(_, source, _)| source);
-        !self.rehearsed.is_empty()
-            && sends_out(rule)
-            && (self.rehearsed.contains(path)
-                || source().is_some_and(|it| self.rehearsed.contains(it)))
+        let is_in = |all: &BTreeSet<String>| {
+            !all.is_empty()
+                && (all.contains(path) || source().is_some_and(|source| all.contains(source)))
+        };
+        let has_switch = || rule.streams.only().is_some() && self.stored_rule(&rule.name).is_some();
+        sends_out(rule) && (is_in(&self.rehearsed) || is_in(&self.private) && !has_switch())
     }
 
     /// See [`Plan::starting_soon`](crate::wire::Plan::starting_soon).

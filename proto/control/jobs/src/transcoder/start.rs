@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use media::{Backlog, Configs, Limits};
-use model::{Class, Frame, Kind, Position, Sequenced};
+use model::{Class, Floor, Frame, Kind, Position, Sequenced};
 use segment::Cut;
 use segment::inventory::Inventory;
 use segment::timeline::is_media;
@@ -44,6 +44,20 @@ impl Start {
         let first = times.next()?.0;
         let past = Some(first..times.last().map_or(first, |it| it.0) - 1);
         Some(Self { past, ..start })
+    }
+
+    /// As [`Self::find`], among the boundaries that `floor` does not cover.
+    #[must_use]
+    pub fn above(floor: Floor, source: &Backlog, last: Option<Cut>) -> Option<Self> {
+        let is_open = |start: &Self| !floor.covers(start.at);
+        let after_closed = || {
+            let closed = frames(source).take_while(|item| floor.covers(item.at));
+            Self::find(source, closed.filter_map(|item| cut_of(&item.frame)).last())
+        };
+        let usual = Self::find(source, last)?;
+        Some(usual)
+            .filter(is_open)
+            .or_else(|| after_closed().filter(is_open))
     }
 
     /// The boundary after `last`, the newest one that the renditions have, so that their numbers go on. If the source no

@@ -184,6 +184,17 @@ impl Links {
         }
     }
 
+    /// Asks the edge of a publication for the position of its next frame.
+    pub fn ask_count(&self, by: OnLink, opening: model::Epoch) {
+        if let Some(outbox) = self.outboxes.lock().get(&by.link) {
+            outbox.push(Body::Count(v1::Count {
+                id: by.id,
+                opening: opening.0,
+                next: None,
+            }));
+        }
+    }
+
     /// Tells an edge whether the tail of a recorded publish is stored.
     pub fn answer_tail(&self, by: OnLink, is_stored: bool) {
         if let Some(outbox) = self.outboxes.lock().get(&by.link) {

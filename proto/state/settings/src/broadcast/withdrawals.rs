@@ -1,4 +1,5 @@
-//! Finds the changes that close frames which live outputs may still have, such as the last segments of live HLS.
+//! Finds the changes that close frames which live outputs may still have, such as the last segments of live HLS. Whole publishes are
+//! withdrawn, and the beginning of a publish that goes on is closed by [`past`](crate::past).
 
 use std::collections::BTreeSet;
 
@@ -8,6 +9,7 @@ use model::{Epoch, StreamKey, VhostName};
 use recording::broadcast::{Broadcast, Presence, Trim};
 
 use super::{newest, stream_of};
+use crate::channel::{Channel, ChannelName};
 use crate::erasure::Erasure;
 
 /// How long live outputs keep the frames of a broadcast once the next one has begun, and how long origins keep them for new outputs.
@@ -48,16 +50,25 @@ pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u
             (Some(_), Some(successor)) => successor.began_ms.saturating_add(KEPT_MS),
             (Some(_), None) => u64::MAX,
         };
-        found.push((locate(name, &now, successor.as_ref(), present), until_ms));
+        let last = last_publish(&now, successor.as_ref(), present);
+        found.extend(last.map(|last| (Withdrawal::Publishes(name.to_owned(), last), until_ms)));
     }
     for difference in after.since(before, Erasure::TABLE) {
         let Some(Erasure(name)) = difference.after.and_then(Stored::row) else {
             continue;
         };
-        if let Some(newest) = newest_of(&name) {
-            found.push((locate(&name, &newest, None, present), u64::MAX));
+        if let Some(last) = newest_of(&name).and_then(|row| last_publish(&row, None, present)) {
+            found.push((Withdrawal::Publishes(name.clone(), last), u64::MAX));
         }
         replayed.insert(name);
+    }
+    for difference in after.since(before, Channel::TABLE) {
+        let is_private = |row: Option<Stored<'_>>| Some(row?.row::<Channel>()?.settings.private);
+        if [difference.before, difference.after].map(is_private) == [Some(false), Some(true)] {
+            let name = difference.path.key::<Channel>();
+            let name = name.and_then(|name| name.parse::<ChannelName>().ok());
+            replayed.extend(name.map(|name| name.stream().to_string()));
+        }
     }
     let replays = replayed
         .into_iter()
@@ -66,19 +77,23 @@ pub(crate) fn withdrawals(before: &Tables, after: &Tables) -> Vec<(Withdrawal, u
     found
 }
 
-/// The publishes that have the frames of a broadcast. `successor` is the stream's newest broadcast, if that is another one.
-fn locate(
-    name: &str,
-    row: &Broadcast,
-    successor: Option<&Broadcast>,
-    present: Epoch,
-) -> Withdrawal {
-    let name = name.to_owned();
+/// Whether the change of a row closes recent frames of a publish that goes on. `newest` is the stream's newest broadcast.
+pub(super) fn closes_running(earlier: &Broadcast, now: &Broadcast, newest: &Broadcast) -> bool {
+    let successor = Some(newest).filter(|newest| newest.began_ms > now.began_ms);
+    let is_recent = |next: &Broadcast| next.aired_ms < next.began_ms.saturating_add(KEPT_MS);
+    (closes_more(earlier, now) || leaves_air(earlier, now) && now.withholds_any())
+        && !is_on_air(now)
+        && successor.is_none_or(is_recent)
+        && last_publish(now, successor, Epoch(0)).is_none()
+}
+
+/// An epoch that no publish with frames of a broadcast exceeds; `None` if the last of those publishes goes on. `successor` is the
+/// stream's newest broadcast, if that is another one.
+fn last_publish(row: &Broadcast, successor: Option<&Broadcast>, present: Epoch) -> Option<Epoch> {
     match successor.map(Broadcast::first_epoch) {
         // The publishes of renditions begin after that of their source.
-        Some(next) if next > row.last_epoch() => Withdrawal::Publishes(name, Epoch(next.0 - 1)),
-        None if row.presence != Presence::OnAir => Withdrawal::Publishes(name, present),
-        Some(_) | None => Withdrawal::Running(name),
+        Some(next) => (next > row.last_epoch()).then(|| Epoch(next.0 - 1)),
+        None => (row.presence != Presence::OnAir).then_some(present),
     }
 }
 

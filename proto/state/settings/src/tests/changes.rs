@@ -101,15 +101,7 @@ fn of_two_concurrent_requests_that_contradict_each_other_one_has_a_conflict() {
         request::change(draft, &name(channel), change, NOW * 1_000).map(drop)
     }
     let create: Plan = |it| change(it, "b", &creation("b", false));
-    let delete: Plan = |it| {
-        change(
-            it,
-            "a",
-            &Change::Delete {
-                checked: Default::default(),
-            },
-        )
-    };
+    let delete: Plan = |it| change(it, "a", &super::deletion(Default::default()));
     let add_link: Plan = |it| {
         let (id, link) = ("1".to_owned(), Link::default());
         change(it, "a", &Change::AddLink { id, link })
@@ -148,10 +140,10 @@ fn a_channel_that_became_private_after_the_check_is_not_deleted_but_a_renamed_on
         title: "Former".to_owned(),
         ..Default::default()
     };
-    log.change("b", &Change::Delete { checked }).unwrap();
+    log.change("b", &super::deletion(checked)).unwrap();
     log.create("a", true);
     let checked = Default::default();
-    assert!(log.change("a", &Change::Delete { checked }).is_err());
+    assert!(log.change("a", &super::deletion(checked)).is_err());
 }
 
 #[test]
@@ -163,11 +155,11 @@ fn a_restored_push_stays_paused_when_its_channel_changes() {
     }
     restore(&mut log);
     log.create("b", false);
-    let private = Changes {
-        private: Some(true),
+    let chat = Changes {
+        chat: Some(true),
         ..Changes::default()
     };
-    log.change("a", &Change::Set(private)).unwrap();
+    log.change("a", &Change::Set(chat)).unwrap();
     assert_eq!(log.transact(|it| rule::resume(it, "two")), Ok(true));
     assert_eq!(log.transact(|it| rule::resume(it, "two")), Ok(false));
     let expected = ["one live/a paused", "three live/b paused", "two live/a"];

@@ -55,6 +55,7 @@ fn change(log: &mut Log, what: u8, number: u8) {
             ..Changes::default()
         })),
         4 => of_channel(Change::Delete {
+            with_recording: false,
             checked: crate::channel::Settings {
                 private: number > 1,
                 ..Default::default()

@@ -7,13 +7,13 @@ use super::{Change, Changes, Log, NOW, name};
 use crate::broadcast::{self, Setup};
 use crate::stage;
 
-const SETUP: Setup = Setup {
+pub(super) const SETUP: Setup = Setup {
     log: 7,
     gap_ms: 60_000,
 };
 
 impl Log {
-    fn set_stage(&mut self, rehearsal: Option<bool>, manual_start: Option<bool>) {
+    pub(super) fn set_stage(&mut self, rehearsal: Option<bool>, manual_start: Option<bool>) {
         let changes = Changes {
             rehearsal,
             manual_start,
@@ -28,6 +28,7 @@ impl Log {
             epoch: Epoch(epoch),
             began: Epoch(epoch),
             presence,
+            opening: self.floor().opening,
             since_ms: NOW * 1_000,
             at_ms: NOW * 1_000,
             ..Observation::default()

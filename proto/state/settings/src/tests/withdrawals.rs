@@ -72,8 +72,8 @@ fn deleting_a_running_broadcast_closes_the_past_of_its_publish() {
     let mut log = Log::with_broadcast(Presence::OnAir);
     let delete = |log: &mut Log| log.change_newest(|row| row.delete(NOW * 1_000));
     let (found, present) = log.withdrawn_by(delete);
-    let own = Withdrawal::Running(stream());
-    assert_eq!(found, [own, Withdrawal::Replays(stream(), present)]);
+    assert_eq!(found, [Withdrawal::Replays(stream(), present)]);
+    assert_eq!(log.floor().opening, present);
 }
 
 #[test]
@@ -84,7 +84,8 @@ fn deleting_the_whole_recording_on_air_closes_the_past_of_the_publish() {
             Ok(())
         })
     };
-    let (found, present) = Log::with_broadcast(Presence::OnAir).withdrawn_by(erase);
-    let own = Withdrawal::Running(stream());
-    assert_eq!(found, [own, Withdrawal::Replays(stream(), present)]);
+    let mut log = Log::with_broadcast(Presence::OnAir);
+    let (found, present) = log.withdrawn_by(erase);
+    assert_eq!(found, [Withdrawal::Replays(stream(), present)]);
+    assert_eq!(log.floor().opening, present);
 }

@@ -36,6 +36,8 @@ pub struct Observation {
     pub presence: Presence,
     /// The number of the next frame.
     pub next: u64,
+    /// The stream's newest [opening](model::Floor::opening) when `next` was read.
+    pub opening: Epoch,
     /// When the publish arrived.
     pub since_ms: u64,
     /// When the publish was last seen.
@@ -192,6 +194,16 @@ impl Broadcast {
     pub fn awaits_successor(&self) -> bool {
         (self.ending == Some(Ending::Switched) || self.is_deleted)
             && self.presence == Presence::OnAir
+    }
+
+    /// Whether no encoder is on air, and the next one would continue the broadcast or take over its stop.
+    #[must_use]
+    pub fn is_interrupted(&self, log: u64, now_ms: u64) -> bool {
+        let is_over = matches!(self.ending, Some(Ending::OffAir | Ending::Ended));
+        self.presence != Presence::OnAir
+            && self.log == log
+            && now_ms <= self.open_until_ms
+            && !is_over
     }
 
     /// Dates the row by the clock of an observation, so that a step of that clock is neither time on air nor a part of a pause.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::channel::{Suffixes, Visibility};
+use crate::gate::Outlet;
 use crate::issued::LinkTo;
 
 /// Adds a link whose name is also its secret. A link named `preview` is a preview.
@@ -218,14 +219,17 @@ fn a_rehearsal_is_withheld_from_all_but_previews_and_its_ends_end_their_plays() 
                 .unwrap()
         };
         let mut before = grant(&mut gate, "live/a", "key=link");
-        assert!(gate.set_rehearsal("a".parse().unwrap(), true, at(0)));
+        assert!(gate.set_rehearsal("a".parse().unwrap(), true));
         for _ in 0..2 {
             assert!(gate.review(&mut before, at(0)).is_err());
         }
         for path in ["live/a", "live/a_low"] {
             assert!(grant(&mut gate, path, "key=link").is_withheld());
             assert!(!grant(&mut gate, path, "key=preview").is_withheld());
-            assert!(gate.play_for_audience(stream(path), at(0)).is_withheld());
+            assert!(
+                gate.play_for(Outlet::Player, stream(path), at(0))
+                    .is_withheld()
+            );
         }
         assert!(!grant(&mut gate, "live/b", "").is_withheld());
 
@@ -233,11 +237,11 @@ fn a_rehearsal_is_withheld_from_all_but_previews_and_its_ends_end_their_plays() 
             ["key=link", "key=preview"].map(|it| grant(&mut gate, "live/a", it));
         assert_eq!(operator.sharing(), Sharing::Private);
         assert!(gate.review(&mut waiting, at(0)).is_ok() && waiting.is_withheld());
-        assert!(gate.set_rehearsal("a".parse().unwrap(), false, at(0)));
+        assert!(gate.set_rehearsal("a".parse().unwrap(), false));
         assert!(gate.review(&mut waiting, at(0)).is_err() && waiting.is_withheld());
         assert!(gate.review(&mut operator, at(0)).is_ok());
         let after = grant(&mut gate, "live/a", "key=link");
-        assert!(!after.is_withheld() && after.opening().unwrap().follows_rehearsal);
+        assert!(!after.is_withheld());
     }
 }
 
@@ -266,4 +270,45 @@ fn a_withdrawal_reaches_only_the_fallbacks_that_play_its_stream() {
         (replays("live/unrelated", 0), replays("live/show", 0)),
         (0, 0)
     );
+}
+
+#[test]
+fn each_outlet_and_script_loses_a_channel_that_closes_to_it() {
+    let outlets = [
+        Outlet::Public,
+        Outlet::Fallback(stream("live/b")),
+        Outlet::Fallback(stream("live/a")),
+        Outlet::Destination("on".to_owned()),
+        Outlet::Destination("off".to_owned()),
+    ];
+    for (is_rehearsal, expected) in [
+        (false, [false, false, true, true, false]),
+        (true, [false, false, true, false, false]),
+    ] {
+        let (mut gate, name) = (running(Policy::default()), || "a".parse().unwrap());
+        set(&mut gate, Some(Visibility::Public));
+        let grants = |gate: &Gate| {
+            (outlets.clone()).map(|outlet| gate.play_for(outlet, stream("live/a"), at(0)))
+        };
+        let script = || Request::play(crate::gate::Caller::server(), stream("live/a"));
+        let (before, mut played) = (grants(&gate), granted(gate.admit(script(), at(0))));
+        assert!(before.iter().all(|grant| !grant.is_withheld()));
+        if is_rehearsal {
+            gate.set_rehearsal(name(), true);
+            assert!(granted(gate.admit(script(), at(0))).is_withheld());
+        } else {
+            set(&mut gate, Some(Visibility::Private));
+            gate.set_stopped_destinations(name(), vec!["off".to_owned()]);
+            assert_eq!(word(&gate.admit(script(), at(0))), "Denied");
+        }
+        assert!(gate.review(&mut played, at(0)).is_err());
+        let kept = before.map(|mut grant| gate.review(&mut grant, at(0)).is_ok());
+        assert_eq!(kept, expected);
+        assert_eq!(grants(&gate).map(|grant| !grant.is_withheld()), expected);
+        let replay = |shown_on| gate.replay_for(&stream(shown_on), stream("live/a"), at(0));
+        assert_eq!(replay("live/b").is_some(), is_rehearsal);
+        let mut own = replay("live/a").unwrap();
+        assert!(gate.review(&mut own, at(0)).is_ok());
+        assert_eq!(own.is_invited(), !is_rehearsal);
+    }
 }

@@ -1,0 +1,111 @@
+//! What a change of a channel's audience does to its live past, its destinations and its recordings.
+
+use model::{Epoch, Floor, Position};
+use recording::broadcast::{Observation, Presence, Visibility};
+
+use super::stages::SETUP;
+use super::{Change, Changes, Log, NOW, name, push};
+use crate::{broadcast, past, rule};
+
+impl Log {
+    pub(super) fn floor(&self) -> Floor {
+        past::floor(self.tables(), &name("a").stream())
+    }
+
+    fn set_private(&mut self, private: bool) -> Vec<String> {
+        let changes = Changes {
+            private: Some(private),
+            open_broadcasts: Some(false),
+            ..Changes::default()
+        };
+        let changed = self.change("a", &Change::Set(changes)).unwrap();
+        changed.stopped_rules
+    }
+
+    /// Observes the publish with the epoch 1.
+    fn see_frame(&mut self, next: u64, opening: Epoch, is_fallback: bool) {
+        let seen = Observation {
+            epoch: Epoch(1),
+            presence: Presence::OnAir,
+            at_ms: NOW * 1_000,
+            next,
+            opening,
+            is_fallback,
+            ..Observation::default()
+        };
+        let observe = |draft: &mut crate::Draft<'_>| {
+            broadcast::observe(draft, &name("a").stream(), &seen, SETUP);
+            Ok(())
+        };
+        self.transact(observe).unwrap();
+    }
+
+    fn visibilities(&self) -> Vec<Visibility> {
+        let rows = broadcast::rows(self.tables(), &name("a").stream());
+        Vec::from_iter(rows.broadcasts().iter().map(|row| row.visibility()))
+    }
+}
+
+const fn at(epoch: Epoch, seq: u64) -> Position {
+    Position { epoch, seq }
+}
+
+#[test]
+fn an_opening_closes_all_earlier_frames_until_the_first_open_one_is_known() {
+    let openings: [fn(&mut Log); 3] = [
+        |log| drop(log.set_private(false)),
+        |log| {
+            log.set_stage(Some(true), None);
+            log.set_stage(Some(false), None);
+        },
+        |log| log.delete("a"),
+    ];
+    for open in openings {
+        let mut log = Log::migrated();
+        log.create("a", true);
+        log.see(1, Presence::OnAir);
+        assert_eq!(log.floor(), Floor::default());
+        open(&mut log);
+        let opening = Epoch(log.0.applied().0);
+        log.see_frame(40, Epoch(0), false);
+        log.see_frame(45, opening, true);
+        assert!(log.floor().covers(at(Epoch(1), u64::MAX)));
+        log.see_frame(50, opening, false);
+        log.see_frame(60, opening, false);
+        let frames = [(1, 49), (1, 50), (2, 50), (opening.0 + 1, 0)];
+        let closed = frames.map(|(epoch, seq)| log.floor().covers(at(Epoch(epoch), seq)));
+        assert_eq!(closed, [true, false, true, false]);
+    }
+}
+
+#[test]
+fn going_private_turns_off_the_destinations_of_the_channel_for_good() {
+    let mut log = Log::migrated();
+    log.create("a", false);
+    log.add_rule(push("own", "live/a", "k"));
+    log.add_rule(push("other", "live/b", "k"));
+    let is_off = |log: &Log| rule::own(log.tables(), &name("a"))[0].definition.is_off;
+    assert_eq!(log.set_private(true), ["own"]);
+    assert!(is_off(&log));
+    log.transact(|draft| rule::resume(draft, "own")).unwrap();
+    assert!(log.set_private(true).is_empty() && !is_off(&log));
+    log.set_private(false);
+    log.set_private(true);
+    log.set_private(false);
+    assert!(is_off(&log));
+}
+
+#[test]
+fn the_recordings_of_a_deleted_channel_are_hidden_from_its_successor() {
+    for is_private in [false, true] {
+        let mut log = Log::migrated();
+        log.create("a", is_private);
+        log.see(1, Presence::OnAir);
+        log.see(1, Presence::Lost);
+        log.delete("a");
+        assert_eq!(log.visibilities(), [Visibility::Hidden]);
+        log.create("a", false);
+        assert_eq!(log.see(99, Presence::OnAir), Visibility::Public);
+        assert!(log.visibilities().contains(&Visibility::Hidden));
+    }
+}
