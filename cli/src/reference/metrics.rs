@@ -43,7 +43,12 @@ pub(super) async fn page() -> String {
 /// The metrics of an edge and of an origin. Some parts of a node register theirs only when the node runs.
 async fn registered() -> (Rows, Rows) {
     let (data, drain) = (tempfile::tempdir().unwrap(), Drain::new());
-    let with_streams = Sources::new().or_default("metrics.streams", 1);
+    let secrets = tempfile::tempdir().unwrap();
+    let secret = secrets.path().join(node::secrets::LINK_SECRET.name);
+    node::secrets::generate(&secret).unwrap();
+    let with_streams = Sources::new()
+        .or_default("metrics.streams", 1)
+        .or_default("link.secret_file", secret);
     let config = (with_streams.clone())
         .or_default("data", data.path())
         .or_default("listen", LOOPBACK)

@@ -296,12 +296,15 @@ fn serve() -> (SocketAddr, SocketAddr) {
         };
         node::process::run(&setup, async move {
             let (address, listener) = duplex("origin-0");
-            let origin = Origin::build_on(origin::Config::default(), Listener::duplex(listener))?;
+            let mut config = origin::Config::default();
+            config.record.streams.clear();
+            let origin = Origin::build_on(config, Listener::duplex(listener))?;
             tokio::spawn(origin.run(Drain::new()));
             let mut config = edge::Config {
                 shards: 1,
                 ..edge::Config::default()
             };
+            config.access.trust_loopback = true;
             config.listen.rtmp = ports::any().parse()?;
             config.listen.http = ports::any().parse()?;
             let drain = Drain::new();
