@@ -259,10 +259,10 @@ impl Connection {
         Role::of(self.summary.is_origin)
     }
 
-    /// Whether the latest answer was requested after a survey began.
+    /// Whether the latest answer is fresh enough for a survey.
     fn has(&self, survey: &Survey, began: Duration) -> bool {
         let requested = self.requested.get(&survey.section);
-        requested.is_some_and(|at| *at >= began)
+        requested.is_some_and(|at| *at + survey.max_age >= began)
     }
 
     /// Whether the node has sent nothing since a request timed out.

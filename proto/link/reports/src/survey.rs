@@ -21,6 +21,9 @@ pub struct Survey {
     pub edges: Option<Duration>,
     /// The same for origins.
     pub origins: Option<Duration>,
+    /// An earlier answer counts if it was requested at most this long before the survey. Zero shows everything that happened
+    /// before the survey began.
+    pub max_age: Duration,
 }
 
 impl Survey {
@@ -29,6 +32,7 @@ impl Survey {
         section: Section::None,
         edges: None,
         origins: None,
+        max_age: Duration::ZERO,
     };
 
     /// The publishes and viewers of all edges.

@@ -133,6 +133,28 @@ fn surveys_share_the_next_request_and_never_an_answer_that_was_requested_before_
 }
 
 #[test]
+fn a_survey_reuses_answers_up_to_its_age() {
+    let patient = Survey {
+        max_age: SECOND,
+        ..Survey::EDGES
+    };
+    let mut origin = Origin::start();
+    origin.connect("edge-0");
+    let began = origin.pass(MS);
+    let [request] = origin
+        .poll(&Survey::EDGES, began)
+        .requests
+        .try_into()
+        .unwrap();
+    origin.answer(&request, 1);
+    let began = origin.pass(SECOND);
+    assert_eq!(origin.poll(&patient, began).deadline, None);
+    assert_eq!(origin.mark(&patient, began), Some(1));
+    let began = origin.pass(MS);
+    assert_eq!(origin.poll(&patient, began).requests.len(), 1);
+}
+
+#[test]
 fn each_role_has_its_own_timeout() {
     let mut origin = Origin::start();
     origin.connect("edge-0");
