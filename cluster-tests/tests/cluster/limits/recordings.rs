@@ -5,7 +5,7 @@ use std::path::Path;
 use selvage_cluster_tests::lab::numbered::{
     Manual, SHORT, describe, frames_below, frames_of, record,
 };
-use selvage_cluster_tests::lab::{Api, SOON, Server, until};
+use selvage_cluster_tests::lab::{Api, Cluster, SOON, Server, until};
 
 use super::until_problem;
 
@@ -56,12 +56,13 @@ fn max_size_stops_the_recording_until_an_operator_deletes_one() {
 #[test]
 fn a_publish_at_full_speed_is_recorded_whole() {
     // One batch of frames overflows this backlog, however fast the recorder is.
-    let server = Server::with_config(&format!("{SETTINGS}limits.backlog_bytes = '64KiB'"));
-    let folder = server.plan.path("selvage-data/origin-0/recordings");
-    let mut encoder = Manual::publish(server.rtmp, &channel(&server.api, "fast"));
+    let keys = format!("{SETTINGS}limits.backlog_bytes = '64KiB'");
+    let site = Cluster::plan(1, 1).origin_keys(&keys).start();
+    let (api, folder) = (site.api(0), site.origins[0].data().join("recordings"));
+    let mut encoder = Manual::publish(site.public(0), &channel(&api, "fast"));
     encoder.send(1, 0..FAST_FRAMES);
     encoder.finish();
-    until_complete(&server.api, "fast", &folder, (1, FAST_FRAMES));
+    until_complete(&api, "fast", &folder, (1, FAST_FRAMES));
 }
 
 /// More than a backlog and a replay keep.
@@ -70,7 +71,6 @@ const FAST_FRAMES: u32 = 20_000;
 mod needs_system {
     use std::net::SocketAddr;
 
-    use selvage_cluster_tests::lab::Cluster;
     use selvage_cluster_tests::lab::disk::Disk;
     use selvage_cluster_tests::lab::raw::amf::Amf;
     use selvage_cluster_tests::lab::raw::{Raw, kind};

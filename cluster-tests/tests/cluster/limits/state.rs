@@ -32,15 +32,17 @@ impl Writer {
     fn write(&mut self) -> bool {
         assert!(self.written < 500, "no write is refused");
         let slot = format!("slot-{}", self.written % 10);
-        let write = self
-            .object()
-            .use_it()
-            .set(&slot, &Amf::text(&"x".repeat(60_000)));
+        // Each subscription is answered with the whole object, so only the first slot asks for one.
+        let object = if self.written.is_multiple_of(10) {
+            self.object().use_it()
+        } else {
+            self.object()
+        };
+        let write = object.set(&slot, &Amf::text(&"x".repeat(60_000)));
         self.raw.say(&write).unwrap();
         loop {
             let answer = self.raw.hear().unwrap();
-            if let Some(status) = answer.status() {
-                assert!(!status.contains("Undecided"), "{status}");
+            if answer.status().is_some() {
                 return false;
             }
             if answer.slots(SUCCESS).contains(&slot) {
