@@ -18,6 +18,7 @@ mod mp4;
 pub(crate) mod object_store;
 mod operated;
 mod outage;
+mod overlaps;
 mod proof;
 mod repair;
 mod rtmfp;

@@ -2,6 +2,7 @@
 
 mod apps;
 mod events;
+pub mod exports;
 mod fms_admin;
 pub mod limits;
 mod record;
@@ -286,7 +287,11 @@ impl Config {
         let of_rules = self.record.rules.iter();
         let of_rules = of_rules.map(|it| ("record.rules.files.folder", &it.files.folder, writes));
         let all = [
-            ("vod.folder", &self.vod.folder, reads),
+            (
+                "vod.folder",
+                &self.vod.folder,
+                exports::check_playable as TryFolder,
+            ),
             ("apps.folder", &self.apps.folder, reads),
             ("record.files.folder", &self.record.files.folder, writes),
         ];

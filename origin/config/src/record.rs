@@ -251,6 +251,13 @@ impl Rules {
         found.map_or(&self.others, |(_, rule)| rule)
     }
 
+    /// The folders that files are written to.
+    pub fn folders(&self) -> impl Iterator<Item = &std::path::Path> {
+        let rules = self.about.iter().map(|(_, rule)| rule);
+        let all = rules.chain([&self.others]);
+        all.filter_map(|rule| rule.files.folder.as_deref())
+    }
+
     /// Whether this holds for the rule of any stream.
     pub fn any(&self, holds: impl FnMut(&Rule) -> bool) -> bool {
         let rules = self.about.iter().map(|(_, rule)| rule);
@@ -296,7 +303,8 @@ impl Validate for Record {
 #[serde(default, deny_unknown_fields)]
 pub struct Files {
     /// The folder for the files. Without a folder, no files are written. Each file is written by one origin, so use a shared folder
-    /// in a cluster. No file is overwritten: if the name is taken, the new file gets a number.
+    /// in a cluster. No file is overwritten: if the name is taken, the new file gets a number. The folder gets the file
+    /// `.selvage-private`, below which no file is played as a VOD file.
     #[serde(deserialize_with = "node::config::path")]
     pub folder: Option<PathBuf>,
     /// The length of each file, at least `10s`. `0s` makes one file of each publish.

@@ -233,7 +233,7 @@ impl Recorder {
             max_size: config.record.max_size,
             remote,
             vod_files: (config.vod.folder.is_some() || config.apps.folder.is_some())
-                .then(|| VodFiles::new(config.vod.folder.clone(), config.apps.folder.clone())),
+                .then(|| VodFiles::new(config)),
             threads: Arc::new(Mutex::new(vec![thread, writer])),
             sending: Arc::new(Mutex::new(Some(sending))),
             files: Arc::new(Mutex::new(writer_of_files)),

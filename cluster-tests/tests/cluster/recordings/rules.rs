@@ -68,7 +68,8 @@ fn of_two_recorded_streams_one_gets_files_and_the_other_loses_its_old_parts() {
     let film = peer::decode_file(Ffmpeg::Legacy, &Fixture::H264.path());
     let file = peer::decode_file(Ffmpeg::Legacy, &written[0]);
     assert_eq!(file.video, film.video);
-    assert_eq!(files(&archive), [archive.join("lectures")]);
+    let expected = [".selvage-private", "lectures"].map(|name| archive.join(name));
+    assert_eq!(files(&archive), expected);
 
     let camera = recordings.join("live/_definst_/cam1");
     let lecture = recordings.join("lectures/_definst_/one");

@@ -20,7 +20,7 @@ use tracing::{info, warn};
 
 use crate::ClusterReader;
 use crate::export::notices::{Event, Notices};
-use origin_config::Rules;
+use origin_config::{Rules, exports};
 
 /// How often it is checked whether a file is complete, in milliseconds of media.
 const CHECK_MS: u64 = 60_000;
@@ -92,6 +92,10 @@ impl Files {
             .build()?;
         let thread = std::thread::Builder::new().name("files".into());
         let thread = thread.spawn(move || {
+            for folder in writer.rules.folders() {
+                // The folder may have files of earlier releases. A failure is reported when a file is written.
+                let _ = exports::mark(folder);
+            }
             runtime.block_on(async {
                 writer.go_on().await;
                 while let Some(news) = queue.recv().await {
@@ -243,6 +247,8 @@ impl Writer {
             let why = format!("{}: use a name with .flv", export.refusal());
             return Err(io::Error::other(why));
         }
+        fs::create_dir_all(folder)?;
+        exports::mark(folder)?;
         for file in &export.files {
             let began = file.reels.first().map_or(0, |it| it.entry.segment.wall_ms);
             // Without a path, another origin has written it, or does.
@@ -268,6 +274,8 @@ impl Writer {
     ) -> io::Result<Option<PathBuf>> {
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder)?;
+            // A symbolic link may lead out of the configured folder.
+            exports::mark(folder)?;
         }
         let unfinished = path.with_added_extension("part");
         let out = File::options()

@@ -1,6 +1,8 @@
 //! MP4 and FLV files that people have put into `vod.folder` or into the folder of an application, as recordings.
 //!
 //! Files stay as they are: [`VodFile`] makes the segments when edges read them. Indexes are kept while they are used.
+//!
+//! These folders may overlap with those of recordings. No segment and no [exported file](exports) is a VOD file.
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read as _};
@@ -12,6 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use bytes::{Bytes, BytesMut};
 use model::StreamKey;
 use node::budget::Budget;
+use origin_config::{Config, exports};
 use quick_cache::Weighter;
 use quick_cache::sync::Cache;
 use recording::limits::{MOOF_BYTES_MAX, MOOV_BYTES_MAX, VOD_FILES_BYTES};
@@ -50,6 +53,8 @@ pub struct VodFiles(Arc<Shelf>);
 struct Shelf {
     folder: Option<PathBuf>,
     apps: Option<PathBuf>,
+    /// The configured folders of exported files. A read-only folder has no marker.
+    exported: Vec<PathBuf>,
     vod_files: Cache<Stamp, Indexed, Weight>,
     indexing: Semaphore,
     /// Bounds the threads that find and read files.
@@ -91,10 +96,13 @@ pub enum Found {
 }
 
 impl VodFiles {
-    pub fn new(folder: Option<PathBuf>, apps: Option<PathBuf>) -> Self {
+    pub fn new(config: &Config) -> Self {
+        // The rules were validated.
+        let rules = config.record.rules().unwrap_or_default();
         Self(Arc::new(Shelf {
-            folder,
-            apps,
+            folder: config.vod.folder.clone(),
+            apps: config.apps.folder.clone(),
+            exported: rules.folders().map(Path::to_owned).collect(),
             vod_files: Cache::with_weighter(
                 VOD_FILES_EXPECTED,
                 Budget::of_process(0).cache(VOD_FILES_PART, VOD_FILES_BYTES),
@@ -189,7 +197,20 @@ impl Shelf {
         let path = key.path();
         let vod = self.folder.as_deref().zip(name(&path));
         let vod = vod.and_then(|(folder, name)| locate(folder, name));
-        vod.or_else(|| in_application(self.apps.as_deref()?, key))
+        let found = vod.or_else(|| in_application(self.apps.as_deref()?, key))?;
+        let path = found.path.canonicalize().ok()?;
+        (!self.is_recording(&path)).then_some(Stamp { path, ..found })
+    }
+
+    /// Whether a file has recorded media, whose broadcast decides who may get it. The path must be canonical.
+    fn is_recording(&self, real: &Path) -> bool {
+        let name = real.file_name().unwrap_or_default().to_string_lossy();
+        // A segment that is unfinished or in the trash has a further ending.
+        let segment = name.split_inclusive(".flv").next().unwrap_or_default();
+        let mut exported = (self.exported.iter()).filter_map(|folder| folder.canonicalize().ok());
+        segment.parse::<Segment>().is_ok()
+            || exports::marker_for(real).is_some()
+            || exported.any(|folder| real.starts_with(folder))
     }
 }
 
