@@ -134,8 +134,8 @@ impl Review {
             }
             let heading = ["NAME", "KIND", "STREAMS", "TARGET", "STARTS"];
             shown += &section("Destinations and other jobs", heading, self.jobs());
-            shown += "The server is closed, because its data is from a backup or a copy. Later changes are lost: hide or delete\n\
-                broadcasts, make channels private, revoke links, and replace keys and the admin token again before you open it.\n";
+            shown += "The server is closed, because its data is from a backup, a copy or a lost data folder. Later changes are lost:\n\
+                hide or delete broadcasts, make channels private, revoke links, and replace keys and the admin token again.\n";
         }
         for expiring in &self.opening.expiring {
             let (stream, before) = (text(&expiring.stream), date(expiring.before));

@@ -15,7 +15,7 @@ use api::{Route as _, response, routes};
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 
-pub(crate) use self::admin::Admin;
+pub(crate) use self::admin::{Admin, default_tokens};
 use self::admin::{HttpRequest, NODE_TIMEOUT};
 pub(crate) use self::answer::{Answer, Listed};
 use crate::columns;

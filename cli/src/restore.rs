@@ -175,10 +175,8 @@ fn unseal(flags: &Flags, backup: &Stored, seal: &Seal) -> Result<(Key, Secret), 
             vec![token.map_err(|why| Failure::Usage(node::process::chain(&why)))?]
         }
         None => {
-            let folders = [DATA, "/etc/selvage", "/var/lib/selvage"].map(Path::new);
-            let folders = std::iter::once(flags.data.as_path()).chain(folders);
-            let read = |folder: &Path| node::admin::token(&folder.join(TOKEN)).ok();
-            folders.filter_map(read).collect()
+            let own = node::admin::token(&flags.data.join(TOKEN)).ok();
+            own.into_iter().chain(operate::default_tokens()).collect()
         }
     };
     let mut tokens = tokens.into_iter();

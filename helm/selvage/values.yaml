@@ -517,9 +517,10 @@ backup:
   # Backup, or folder of backups, that `helm install` restores before the origins start. Upgrades ignore it. Install a
   # new release with the same envFrom or claim, and with a long timeout, such as `--timeout 2h`. A hook fills the first
   # origin's volume, which needs room for all recordings. The installation is refused if an origin already has a claim.
-  # The Secrets of the old namespace, including the publish key, are not in the backup. After a failed restore, run
-  # `helm uninstall`, and delete the Job media-selvage-from-backup and that claim. The hook runs as serviceAccount.name
-  # if that account is your own, and otherwise as the namespace's default account.
+  # The Secrets of the old namespace, including the publish key, are not in the backup. admin.existingSecret must have
+  # the admin token that encrypted the backup. The cluster admits only operators until `/selvage open`. After a failed
+  # restore, run `helm uninstall`, and delete the Job media-selvage-from-backup and that claim. The hook runs as
+  # serviceAccount.name if that account is your own, and otherwise as the namespace's default account.
   restoreFrom: ""
   # Further arguments of `selvage restore`, such as [--partial].
   restoreArgs: []

@@ -158,6 +158,9 @@ def test_a_restore_happens_only_in_an_installation_with_a_cluster() -> None:
     values = {"backup": {"restoreFrom": "s3://b/p/"}}
     claim = with_hooks(values, "new").one("PersistentVolumeClaim")
     assert claim["spec"] == render().origins()["spec"]["volumeClaimTemplates"][0]["spec"]
+    job = with_hooks(merged(TOKEN, values), "new").one("Job", "-from-backup")["spec"]["template"]["spec"]
+    assert job["containers"][0]["args"][-2:] == ["--token-file", "/etc/selvage/admin/token"]
+    assert job["volumes"][-1]["secret"]["secretName"] == TOKEN["admin"]["existingSecret"]
     assert not with_hooks(values, "running").of("PersistentVolumeClaim")
     assert "needs helm install" in refusal(values)
     assert "backup.existingClaim" in refusal({"backup": {"restoreFrom": "/backup/"}})

@@ -88,6 +88,10 @@ impl Watched {
             if fault.is_none_or(|fault| fault.writes != Writes::None) {
                 inspect_membership(leadership, &raft, inspection);
             }
+            if leadership.here && raft.is_closed() {
+                let cause = "The server is closed, because its data is from a backup, a copy or a lost data folder. It admits only operators and deletes nothing.";
+                inspection.find_here(Code::ServerClosed, "", cause).confirm = Duration::ZERO;
+            }
             raft.rivals().inspect(inspection);
             recorder.inspect(&hub, inspection);
             if let Some(certificate) = &certificate {

@@ -122,7 +122,12 @@ fn variants(folder: &Path, back_end: SocketAddr) -> std::io::Result<Vec<Variant>
         joins: Vec::new(),
     };
     Ok(vec![
-        variant("everybody plays", String::new(), String::new()),
+        // Without a rule, an edge stays closed once another variant has guarded the cluster.
+        variant(
+            "everybody plays",
+            "[[access.allow]]\nmay = ['play']\n".to_owned(),
+            String::new(),
+        ),
         variant(
             "with a key",
             "[[access.allow]]\nmay = ['play']\nkey = 'k-7Qm4vT'\n".to_owned(),

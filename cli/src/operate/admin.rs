@@ -238,13 +238,17 @@ fn lacks_route((status, body): &(StatusCode, Bytes)) -> bool {
     [StatusCode::NOT_FOUND, StatusCode::METHOD_NOT_ALLOWED].contains(status) && body.is_empty()
 }
 
-/// The default tokens of nodes, and the token of the service of `selvage serve`. They are not sent to other machines.
+/// The default tokens are not sent to other machines.
 fn local_tokens(admin: SocketAddr) -> Vec<Secret> {
     let is_local = admin.ip().is_loopback() || admin.ip().is_unspecified();
+    default_tokens().filter(|_| is_local).collect()
+}
+
+/// The tokens of the nodes on this machine that have no setting for their token.
+pub(crate) fn default_tokens() -> impl Iterator<Item = Secret> {
     let of_service = PathBuf::from("/var/lib/selvage").join(crate::serve::TOKEN);
     let files = node::secrets::ADMIN_TOKEN.files().chain([of_service]);
-    let read = |file: PathBuf| node::admin::token(&file).ok();
-    files.filter(|_| is_local).filter_map(read).collect()
+    files.filter_map(|file| node::admin::token(&file).ok())
 }
 
 /// The remedy for a wrong admin address.

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use api::input::{NewChannel, NewKey, PageQuery, Rotation};
-use api::routes::{CreateChannel, IssueKey, ListChannels, ListKeys, RotateKey};
+use api::routes::{CreateChannel, GetOpening, IssueKey, ListChannels, ListKeys, RotateKey};
 use api::{ApiCall, ApiReply, Route};
 use edge::Edge;
 use node::address::reachable;
@@ -102,12 +102,14 @@ impl Server {
     ) -> Result<(), Failure> {
         if self.data.join(SHOWN).exists() {
             // Standard error may be a file on a full disk.
-            let _ = say(&self.text(None, &self.pages().await, without_tls)?);
+            let (pages, is_closed) = tokio::join!(self.pages(), self.is_closed());
+            let _ = say(&self.text(None, &pages, without_tls, is_closed)?);
             return Ok(());
         }
         let key = self.first_key().await?;
         self.first_channel().await;
-        let text = self.text(Some(&key), &[format!("/{STREAM}")], without_tls)?;
+        let pages = [format!("/{STREAM}")];
+        let text = self.text(Some(&key), &pages, without_tls, self.is_closed().await)?;
         match self.show_key(&text, file) {
             Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded) => {
                 warn!(%error, "the disk is full, so the next start issues and shows the first key again");
@@ -200,6 +202,15 @@ impl Server {
         pages
     }
 
+    /// The problems tell the same if the Raft log does not answer in time.
+    async fn is_closed(&self) -> bool {
+        let reply = tokio::time::timeout(LIST_TIMEOUT, self.ask(GetOpening {}.call())).await;
+        let opening = reply
+            .ok()
+            .and_then(|reply| GetOpening::response(&reply).ok());
+        opening.is_some_and(|opening| opening.review.is_some())
+    }
+
     /// The first page of a list of the API. It is empty if the Raft log does not answer in time.
     async fn list<R: Route<Response: DeserializeOwned + Default>>(&self, route: R) -> R::Response {
         let reply = tokio::time::timeout(LIST_TIMEOUT, self.ask(route.call())).await;
@@ -214,9 +225,13 @@ impl Server {
         key: Option<&str>,
         pages: &[String],
         without_tls: Option<&str>,
+        is_closed: bool,
     ) -> Result<String, Failure> {
         let Self { rtmp, web, .. } = self;
         let state = match without_tls {
+            _ if is_closed => {
+                "Selvage runs, but is closed. `selvage open` says why, and opens it.".to_owned()
+            }
             None => "Selvage is ready.".to_owned(),
             Some(why) => format!(
                 "Selvage runs, but the URLs with https and rtmps do not work yet.\n{}\nThe server keeps trying; `selvage doctor` shows the result.",
@@ -241,7 +256,8 @@ impl Server {
             text += &format!("  Console      {console}\n  Token        {token}\n");
         }
         if key.is_some() {
-            text += "\nThe stream key is not shown again. The channel's page in the console makes a new one.\n";
+            text += "\nThe stream key is not shown again. The channel's page in the console makes a new one.\n\
+                Keep the token on another disk: no backup can be restored without it.\n";
         }
         Ok(text)
     }

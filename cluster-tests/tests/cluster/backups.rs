@@ -1,5 +1,6 @@
 //! `selvage backup` and `selvage restore`.
 
+mod closed;
 mod cluster;
 mod faults;
 mod missing;

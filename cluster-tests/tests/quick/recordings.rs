@@ -114,6 +114,7 @@ fn a_backup_restores_the_keys_and_the_recordings_to_an_empty_folder() {
     let plan = server.stop().data("restored");
     plan.run("restore all.tar --data restored").well("restore");
     let restored = plan.start();
+    restored.tell("open --yes");
     until_ok(SOON, || {
         has_frames(restored.rtmp, "main", &frames_of(1, SHORT))
     });

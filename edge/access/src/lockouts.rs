@@ -34,6 +34,14 @@ impl Gate {
             );
             inspection.find_here(Code::ScriptMissing, &app, &cause);
         }
+        let unguarded = self.machine().missing_rules();
+        for verb in unguarded.verbs() {
+            let cause = format!(
+                "Access rules have guarded {verb}, and the configuration of this edge has none. So nobody may {verb} here."
+            );
+            let found = inspection.find_here(Code::RulesMissing, &verb.to_string(), &cause);
+            found.confirm = std::time::Duration::ZERO;
+        }
         let closed = self.machine().closed_channels(CLOSED_SHOWN);
         for closed in closed {
             let (channel, cause) = match closed {

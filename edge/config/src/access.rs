@@ -16,6 +16,7 @@ pub use self::bitrate::Bitrate;
 /// Access control. Everybody may play and read what no rule is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
+#[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Access {
     /// Whether clients may publish and write without a key, unless an access rule covers that action.
     pub open: bool,
@@ -38,6 +39,9 @@ pub struct Access {
     /// Whether `objects.write` limits what clients may write.
     #[serde(skip)]
     pub(crate) has_object_limits: bool,
+    /// Whether `objects.read` limits what clients may read.
+    #[serde(skip)]
+    pub(crate) has_read_limits: bool,
 }
 
 impl Default for Access {
@@ -51,6 +55,7 @@ impl Default for Access {
             tokens: TokenRules::default(),
             ask: Ask::default(),
             has_object_limits: false,
+            has_read_limits: false,
         }
     }
 }
@@ -281,6 +286,7 @@ impl Access {
             refuse,
             rules,
             tokens: May::verbs(&self.tokens.about),
+            has_read_limits: self.has_read_limits,
             deletes_by_token: self.tokens.about.contains(&May::Delete),
             local_only: Vec::new(),
             distrusts_loopback: !self.trust_loopback,

@@ -548,6 +548,7 @@ impl Config {
     pub fn access_rules(&self) -> Access {
         Access {
             has_object_limits: self.objects.write != ["/"],
+            has_read_limits: self.objects.read != ["/"],
             ..self.access.clone()
         }
     }

@@ -112,6 +112,7 @@ def test_a_new_release_is_restored_from_a_scheduled_backup(release: Release, cli
     release.kubectl("wait", "--for=delete", f"namespace/{release.namespace}", "--timeout=180s")
 
     install(restoreFrom="s3://backups/media/")
+    release.selvage("open", "--yes")
     release.helm("test", "media")
     edge = release.address("edge")
     slots = run(clients.program, "so", "get", "--persistent", "--json", f"rtmp://{edge}/room", "board").stdout

@@ -27,8 +27,9 @@ pub struct Row {
     pub carrier: Option<OriginId>,
 }
 
-/// Notes that the log begins now, unless its beginning is known. It precedes the first look at a store.
-pub(super) async fn note_start(raft: &RaftHandle) -> Result<(), Status> {
+/// Notes that the log begins now, unless its beginning is known. It precedes the first look at a store. A new log that
+/// `inherits` the recordings of another one is [closed](settings::closure) by the same entry.
+pub(super) async fn note_start(raft: &RaftHandle, inherits: bool) -> Result<(), Status> {
     let (log, entry) = raft.read(|it| (it.name().0, it.applied().0)).await?;
     let wall_ms = node::clock::now_ms();
     let start = LogStart { entry, wall_ms };
@@ -37,7 +38,9 @@ pub(super) async fn note_start(raft: &RaftHandle) -> Result<(), Status> {
         return Ok(());
     }
     let note = |draft: &mut Draft<'_>| {
-        let _ = draft.get::<Started>("");
+        if draft.get::<Started>("").is_none() && inherits {
+            settings::closure::close(draft, LogIndex(entry));
+        }
         draft.put("", Some(&Started::of(draft.peek(), log, start)));
         Ok(())
     };

@@ -62,6 +62,7 @@ pub struct Repair {
 impl Repair {
     /// Starts the background tasks.
     pub(super) fn start(setup: Setup, tasks: &mut JoinSet<()>) -> Self {
+        setup.folder.hold_while_closed(setup.raft.clone());
         let context = Context::new(setup);
         let losses = LossRows {
             context: context.clone(),

@@ -9,12 +9,15 @@ use settings::broadcast::{convert, unconverted};
 use tonic::Status;
 use tracing::{debug, info};
 
-use super::catalog::{self, note_start, stream_named};
+use super::catalog::{self, stream_named};
 use super::{ClusterReader, Recorder};
 use origin_raft::RaftHandle;
 
 /// The pause after a step that has failed.
 const AGAIN: Duration = Duration::from_millis(100);
+
+/// How long recordings wait for the first answer of an object store.
+const BUCKET_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Recorder {
     /// Whether this origin's rows decide about all segments. Until then, a hidden segment might seem public.
@@ -41,7 +44,10 @@ impl Recorder {
         // Without a majority, the origin uses the entries that it has.
         let _ = raft.barrier().await;
         // Until then, a new or restored log would vouch for segments that it has never seen.
-        note_start(raft).await?;
+        self.repair.context.note_start().await?;
+        // A bucket that is away serves nothing either. Its scan repeats this step.
+        let checked = self.repair.context.close_if_bucket_is_inherited();
+        let _ = tokio::time::timeout(BUCKET_TIMEOUT, checked).await;
         let tables = raft.tables();
         for key in Vec::from_iter(unconverted(&tables).filter_map(stream_named)) {
             self.convert_marks(raft, &key).await?;

@@ -60,7 +60,7 @@ impl MediaCluster {
             Settings::new(&origin),
             // WHEP needs a conversion of the stream.
             Settings::new(&format!(
-                "access.http_without_script = ['*']\n{}",
+                "access.http_without_script = ['*']\naccess.allow = [{{ may = ['play', 'read'] }}]\n{}",
                 selvage_cluster_tests::lab::jobs::with_ffmpeg()
             )),
         );

@@ -133,7 +133,7 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
     let data = origins[0].data();
     fs::create_dir_all(data.join("lost+found")).unwrap();
     run(&format!(
-        "restore {folder}/backups --origin-data {}",
+        "restore {folder}/backups --origin-data {} --token-file {folder}/token",
         data.display()
     ));
     origins.iter_mut().rev().for_each(Node::start_again);
@@ -142,6 +142,9 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
     let edge = Node::edge(0, &addrs, &["--config", &format!("{folder}/edge.toml")]);
     until("the edge is ready", SOON, || edge.is_ready());
     let api = edge.api();
+    let own = format!("--admin {} --token-file {folder}/token", api.addr);
+    assert!(numbered::recorded(edge.addr, "rec-old").is_err());
+    run(&format!("open --yes {own}"));
 
     let old = [frames_of(1, SHORT), frames_of(2, SHORT)].concat();
     until_ok(SOON, || numbered::has_frames(edge.addr, "rec-old", &old));
@@ -164,7 +167,6 @@ fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paus
 
     let _publisher = Encoder::start(edge.addr, key.as_str().unwrap(), "live", 6);
     api.until("/streams/live/amy", |it| it["publisher"]["key"] == "amy");
-    let own = format!("--admin {} --token-file {folder}/token", api.addr);
     let rules = &api.must("GET /jobs")["rules"];
     assert_eq!(
         [&rules[0]["paused"], &rules[1]["paused"]],

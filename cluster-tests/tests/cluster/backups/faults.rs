@@ -74,7 +74,7 @@ fn a_restore_refuses_what_is_not_whole_and_replaces_nothing() {
         (full[..full.len() - 512].to_vec(), "truncated"),
         (changed("frame 1 ", b'x'), "live/a, 3 s from"),
         (changed("state/0", b'x'), "damaged between byte"),
-        (changed("format ", b'2'), "use a later release"),
+        (changed("format ", b'3'), "use a later release"),
         (b"something else".to_vec(), "no backup"),
     ] {
         fs::write(machine.path("bad.tar"), file).unwrap();
@@ -94,7 +94,7 @@ fn a_restore_refuses_what_is_not_whole_and_replaces_nothing() {
     machine.refuses("restore moved.tar", "a running server");
     machine.json("restore next.tar --base moved.tar --data new");
     machine.refuses("restore moved.tar --data new", "not empty");
-    until_has(&machine.serve("new"), &[("a", 1), ("b", 2)]);
+    until_has(&machine.open("new"), &[("a", 1), ("b", 2)]);
 
     let folder = machine.path("selvage-data/origin-0/recordings/live/_definst_/a");
     let segment = folder.join(&names(&folder)[0]);

@@ -87,7 +87,7 @@ fn a_disk_that_is_not_mounted_is_a_problem_and_backups_keep_what_their_base_has(
         machine.json("restore backups/ --data restored")["segments"],
         1
     );
-    let restored = machine.serve("restored");
+    let restored = machine.open("restored");
     until_has(&restored, &[("a", 1)]);
     until_lacks(&restored, &[]);
 
@@ -274,7 +274,7 @@ fn an_origin_that_is_away_makes_a_backup_incomplete_and_loses_nothing() {
         done.status.code() == Some(1) && report["complete"] == false,
         "{done:?}"
     );
-    let words = format!("restore {folder}/a.tar --check");
+    let words = format!("restore {folder}/a.tar --check --token-file {folder}/token");
     let checked = Process::selvage("restore", words.split(' ')).wait(PLAYER);
     assert!(checked.well("restore").stdout.contains("did not answer"));
 }

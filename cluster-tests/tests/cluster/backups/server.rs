@@ -41,6 +41,13 @@ impl Machine {
     pub(super) fn serve(&self, data: &str) -> Server {
         self.0.clone().data(data).start()
     }
+
+    /// Starts a server with restored data, and opens it.
+    pub(super) fn open(&self, data: &str) -> Server {
+        let server = self.serve(data);
+        assert_eq!(server.json("open --yes")["restored"], true, "{data}");
+        server
+    }
 }
 
 pub(super) fn record(server: &Server, name: &str, session: u32) {
@@ -63,7 +70,7 @@ pub(super) fn until_has(server: &Server, recordings: &[(&str, u32)]) {
     }
 }
 
-fn copy(from: &Path, to: &Path) {
+pub(super) fn copy(from: &Path, to: &Path) {
     let mut cp = Command::new("cp");
     Process::spawn("cp", cp.arg("-a").args([from, to]))
         .wait(SOON)
@@ -127,7 +134,7 @@ fn a_server_is_restored_from_a_bucket_or_a_copy_and_lists_newer_recordings() {
     assert_eq!([&restored["segments"], &restored["files"]], [1, 1]);
     assert!(fs::read(machine.path("restored/origin-0/apps/notes/large")).unwrap() == large);
     for (data, is_paused) in [("restored", true), ("marked", true), ("copy", false)] {
-        let server = machine.serve(data);
+        let server = machine.open(data);
         until_has(&server, &[("a", 1), ("b", 2)]);
         assert_eq!(
             (&server.api.token, &server.api.must("GET /keys")),
@@ -187,7 +194,7 @@ fn a_server_plays_what_is_restored_to_the_folder_recordings_of_its_data_folder()
     for (data, flags) in [("mounted", ""), ("named", " --recordings named/recordings")] {
         machine.json(&format!("restore a.tar --data {data}{flags}"));
         assert!(machine.path(data).join("recordings/live").is_dir());
-        until_has(&machine.serve(data), &[("a", 1)]);
+        until_has(&machine.open(data), &[("a", 1)]);
     }
     for folder in ["both/recordings", "both/origin-0/recordings"] {
         fs::create_dir_all(machine.path(folder)).unwrap();

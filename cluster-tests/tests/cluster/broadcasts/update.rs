@@ -139,7 +139,9 @@ fn restore(folder: &Path) -> Server {
     let words = ["restore", "backup.tar", "--data", "selvage-data"];
     let process = Process::spawn("restore", selvage().args(words).current_dir(folder));
     process.wait(PLAYER).well("restore");
-    Server::start(folder)
+    let server = Server::start(folder);
+    server.tell("open --yes");
+    server
 }
 
 #[test]
@@ -152,6 +154,9 @@ fn a_log_that_has_not_witnessed_a_recording_keeps_it_for_operators() {
 
     fs::remove_dir_all(folder.path().join("selvage-data")).unwrap();
     let new = Server::start(folder.path());
+    new.api
+        .until("/opening", |review| review["restored"] == true);
+    new.tell("open --yes");
     let first = until_listed(&new, "main", 9).pop().unwrap()["id"].take();
     assert_eq!(served(&new, "main", ""), []);
     new.api.must(&format!(

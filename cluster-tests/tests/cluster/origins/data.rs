@@ -16,6 +16,7 @@ use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::objects::{Member, PATIENT_EDGE, is_made};
 use selvage_cluster_tests::lab::origins::standing;
 use selvage_cluster_tests::lab::process::Process;
+use selvage_cluster_tests::lab::raw::Raw;
 use selvage_cluster_tests::lab::until::until_costly;
 use selvage_cluster_tests::lab::{Settings, http, ports};
 use tempfile::TempDir;
@@ -202,8 +203,9 @@ async fn an_old_copy_of_one_data_folder_loses_no_write() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_copy_of_one_running_origin_restores_all() {
     let mut house = House::start();
-    let patient = Settings::new(PATIENT_EDGE);
-    let edge = Node::edge(0, &house.addrs, &patient.args());
+    let (patient, admin) = (Settings::new(PATIENT_EDGE), ports::any());
+    let flags = [&patient.args()[..], &["--admin", &admin]].concat();
+    let edge = Node::edge(0, &house.addrs, &flags);
     let recorder = Recorder::new("restored", 0);
     let member = Member::join_kept(edge.addr, "kept", 0, &recorder).await;
     let member = member.unwrap();
@@ -233,6 +235,15 @@ async fn a_copy_of_one_running_origin_restores_all() {
     let voters = house.until_voters(&[]);
     assert!(voters.contains(&3), "{voters:?}");
     assert!(!house.data(2).join("restore").exists());
+    let api = edge.api();
+    let review = api.until("/opening", |review| review["restored"] == true)["review"].take();
+    until_costly("the edge is closed", CHANGE, || {
+        Raw::connect(edge.addr, "live").err()
+    });
+    api.must(&format!(r#"POST /opening {{"review":{review}}}"#));
+    until_costly("the edge is open", CHANGE, || {
+        Raw::connect(edge.addr, "live").ok()
+    });
     // The edge has seen more of the log than the copy contains.
     let again = Member::join_kept(edge.addr, "kept", 1, &recorder).await;
     let again = again.unwrap();

@@ -2,7 +2,7 @@
 
 use selvage_cluster_tests::lab::feed::Feed;
 use selvage_cluster_tests::lab::minio::Minio;
-use selvage_cluster_tests::lab::{PLAYER, until, until_costly};
+use selvage_cluster_tests::lab::{PLAYER, Process, until, until_costly};
 
 use super::minio::{BucketCluster, FOLDER, clip};
 use super::operated::cause_of;
@@ -10,11 +10,16 @@ use super::operated::cause_of;
 #[test]
 fn neither_a_viewer_nor_a_deletion_at_one_cluster_removes_the_recording_of_the_other() {
     let store = Minio::start();
-    let sites = [(); 2].map(|()| BucketCluster::start(&store, 1));
-    let [first, second] = sites.each_ref().map(|site| {
+    let sites = [(); 2].map(|()| {
+        let site = BucketCluster::start(&store, 1);
         site.until_scanned(PLAYER);
-        site.edge("edge-0")
+        site
     });
+    let [first, second] = sites.each_ref().map(|site| site.edge("edge-0"));
+    // The second cluster cannot know who may get the recordings in the bucket.
+    assert_eq!(second.status("main.flv"), 503);
+    let open = ["open", "--yes", "--admin", &second.admin.to_string()];
+    Process::selvage("open", open).wait(PLAYER).well("open");
     let segments = |name: &str| store.keys(&format!("{FOLDER}/{name}/"));
     let publish = |edge: &super::minio::Edge| {
         Feed::publish(edge.rtmp, "main", &clip()).finish();

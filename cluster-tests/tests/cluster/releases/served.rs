@@ -141,7 +141,9 @@ fn restore(server: &Server, written: &Path) -> Server {
         server,
         &format!("restore {} --data {}", backup.display(), data.display()),
     );
-    start(plan)
+    let restored = start(plan);
+    restored.tell("open --yes");
+    restored
 }
 
 /// Checks that `now` has every field of `then`, with the same value.

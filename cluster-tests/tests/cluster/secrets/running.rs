@@ -283,8 +283,9 @@ fn a_running_cluster_shows_no_secret() {
         }
     });
     let backups = canaries.folder.path().join("backups");
+    assert!(backups.read_dir().unwrap().next().is_some());
     assert!(
-        with_secrets.iter().any(|it| it.starts_with(&backups)),
+        !with_secrets.is_empty() && !with_secrets.iter().any(|path| path.starts_with(&backups)),
         "{with_secrets:?}"
     );
 }

@@ -2,6 +2,8 @@
 {{- if and $backup.restoreFrom .Release.IsInstall -}}
 {{- $name := include "selvage.fullname" . -}}
 {{- $claim := printf "data-%s-0" (include "selvage.originName" .) -}}
+{{- $secret := include "selvage.adminSecret" . -}}
+{{- $token := ternary (list "--token-file" "/etc/selvage/admin/token") list (ne $secret "") -}}
 {{- if eq (include "selvage.installed" . | fromYaml).state "unknown" -}}
 {{- fail "backup.restoreFrom needs helm install with a cluster: without one, the chart cannot see whether the origins have volumes already." -}}
 {{- end -}}
@@ -62,10 +64,20 @@ spec:
       {{- include "selvage.nodes" .Values.origin | nindent 6 }}
       restartPolicy: Never
       containers:
-      {{- include "selvage.archiveTool" (list . (concat (list "restore" $backup.restoreFrom "--origin-data" "/var/lib/selvage") ($backup.restoreArgs | default list))) | nindent 6 }}
+      {{- include "selvage.archiveTool" (list . (concat (list "restore" $backup.restoreFrom "--origin-data" "/var/lib/selvage") $token ($backup.restoreArgs | default list))) | nindent 6 }}
         - {name: data, mountPath: /var/lib/selvage}
+        {{- if $secret }}
+        - {name: admin, mountPath: /etc/selvage/admin, readOnly: true}
+        {{- end }}
       volumes:
       {{- include "selvage.archiveVolume" . | nindent 6 }}
       - name: data
         persistentVolumeClaim: {claimName: {{ $claim }}}
+      {{- if $secret }}
+      - name: admin
+        secret:
+          secretName: {{ $secret }}
+          defaultMode: 0440
+          items: [{key: {{ .Values.admin.secretKey }}, path: token}]
+      {{- end }}
 {{- end }}

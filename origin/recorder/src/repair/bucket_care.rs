@@ -65,7 +65,7 @@ impl BucketCare {
 
     async fn tend(&self, bucket: &Bucket, empties_trash: bool) -> Result<(), Status> {
         self.context.bucket_logs(bucket).await?;
-        if empties_trash {
+        if empties_trash && self.context.setup.folder.may_delete() {
             let keep_trash = self.context.setup.settings.keep_trash;
             let before_ms =
                 retention::trash_before(self.context.time_of_cluster().await, keep_trash);

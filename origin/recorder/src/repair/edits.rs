@@ -73,7 +73,7 @@ impl Edits {
             return Err(Status::unavailable(why));
         }
         setup.raft.barrier().await?;
-        catalog::note_start(&setup.raft).await?;
+        self.context.note_start().await?;
         if let (Some(gathered), Some(row)) = (&gathered, catalog::read(&setup.raft, key).await?) {
             self.passes
                 .claim_uploaded(key, &row.catalog, gathered)
@@ -165,7 +165,7 @@ impl Edits {
         let (raft, mut result) = (&self.context.setup.raft, Ok(()));
         raft.until_enabled().await?;
         raft.barrier().await?;
-        catalog::note_start(raft).await?;
+        self.context.note_start().await?;
         catalog::update(raft, key, &mut |row| result = change(row)).await?;
         result.map_err(|why| Status::failed_precondition(format!("{}: {why}", key.path())))
     }

@@ -63,6 +63,9 @@ impl Retention {
 
     /// Returns the last error.
     async fn retain(&self, mut round: Expiry) -> Result<(), Status> {
+        if !self.context.setup.folder.may_delete() {
+            return Ok(());
+        }
         let (mut removed, mut result) = (0, Ok(()));
         while let Some(step) = round.poll_step() {
             match self.retention_step(step, &mut removed).await {

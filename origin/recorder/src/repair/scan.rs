@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use ledger::tables::Schema;
+use ledger::tables::{Draft, Schema};
 use model::StreamKey;
-use recording::Segment;
 use recording::repair::Pass;
+use recording::{Segment, Started};
 use tonic::Status;
 use tracing::{info, warn};
 
@@ -22,6 +22,9 @@ const BUCKET: &str = "/bucket";
 
 /// The same for its claims, which release 0.3.0 does not write.
 const CLAIMS: &str = "/claims";
+
+/// The same for its markers.
+const MARKERS: &str = "/markers";
 
 /// How often it is checked whether the object store must be scanned, and the pause after a failure.
 const SCAN_EVERY: Duration = Duration::from_secs(5);
@@ -48,6 +51,46 @@ impl Schema for Scanned {
 pub struct Scans {
     pub(super) context: Arc<Context>,
     pub(super) passes: Passes,
+}
+
+impl Context {
+    /// See [`catalog::note_start`]. If the data folder was lost and the recordings were not, a new log does not know which of them
+    /// were hidden, guarded or kept for ever.
+    pub(crate) async fn note_start(&self) -> Result<(), Status> {
+        let raft = &self.setup.raft;
+        raft.until_migrated().await?;
+        let is_new = raft.tables().get::<Started>("").row.is_none();
+        let inherits = is_new && {
+            self.learn_log().await?;
+            let found = self.with_folder(|folder| Ok(folder.has_other_marker()));
+            found.await?
+        };
+        catalog::note_start(raft, inherits).await
+    }
+
+    /// Closes the data in the same way if another log has used the object store before this log first reaches it.
+    pub(crate) async fn close_if_bucket_is_inherited(&self) -> Result<(), Status> {
+        let raft = &self.setup.raft;
+        let is_known = |key| raft.tables().get::<Scanned>(key).row.is_some();
+        let Some(bucket) = self.setup.bucket.as_ref() else {
+            return Ok(());
+        };
+        if is_known(BUCKET) || is_known(MARKERS) {
+            return Ok(());
+        }
+        let inherits = !self.bucket_logs(bucket).await?.neighbours.is_empty();
+        let entry = raft.read(ledger::Ledger::applied).await?;
+        let note = |draft: &mut Draft<'_>| {
+            if draft.get::<Scanned>(MARKERS).is_none() {
+                draft.put(MARKERS, Some(&Scanned(bucket.address().to_owned())));
+                if inherits {
+                    settings::closure::close(draft, entry);
+                }
+            }
+            Ok(())
+        };
+        raft.transact(note).await
+    }
 }
 
 impl Scans {
@@ -124,7 +167,8 @@ impl Scans {
     }
 
     async fn scan(&self, bucket: &Bucket) -> Result<usize, Status> {
-        catalog::note_start(&self.context.setup.raft).await?;
+        self.context.note_start().await?;
+        self.context.close_if_bucket_is_inherited().await?;
         self.context.bucket_logs(bucket).await?;
         let (mut scan, mut count) = (Scan::default(), 0);
         while let Some(found) = bucket.scan(&mut scan).await.map_err(bucket_error)? {

@@ -16,7 +16,7 @@ use super::digests::Digests;
 use super::passes::Passes;
 use super::scan::Scans;
 use super::scrub::Scrub;
-use crate::catalog::{note_start, stream_named};
+use crate::catalog::stream_named;
 use crate::store::folder::Folder;
 use crate::store::peers::Peer;
 use origin_raft::Update;
@@ -61,7 +61,7 @@ impl Sweep {
                 let enabled = setup.raft.tables().enabled();
                 enabled.ok_or_else(origin_raft::not_enabled)?;
                 self.context.learn_log().await?;
-                note_start(&setup.raft).await?;
+                self.context.note_start().await?;
                 *peers = setup.stores.poll().await.ok_or_else(no_member)?;
                 return Ok(Answer::Members(self.context.members(peers)));
             }

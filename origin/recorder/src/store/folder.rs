@@ -33,6 +33,7 @@ use self::indexes::Indexes;
 pub use self::listing::{Listed, Wanted};
 use self::manifests::{Manifests, stamp};
 use self::markers::Marker;
+use self::trash::Hold;
 use origin_config::Record;
 
 /// The folder of all recordings. Clones are the same.
@@ -50,6 +51,7 @@ struct Shared {
     manifests: Manifests,
     indexes: Indexes,
     marker: Mutex<Marker>,
+    hold: Hold,
 }
 
 /// A segment was verified, and an origin of this cluster knows it as part of the recording.
@@ -124,6 +126,7 @@ impl Folder {
             manifests: Manifests::default(),
             indexes: Indexes::default(),
             marker: Mutex::default(),
+            hold: Hold::default(),
         }))
     }
 

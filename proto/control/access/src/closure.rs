@@ -25,7 +25,7 @@ pub struct Stance {
 /// What the cluster's data says about its guards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Closure {
-    /// The data was restored, and no operator has opened it since.
+    /// The data was restored, or has the recordings of a lost Raft log, and no operator has opened it since.
     pub is_restored: bool,
     /// The actions that an edge has guarded.
     pub guarded: Actions,
@@ -84,7 +84,7 @@ impl Policy {
     }
 
     fn is_unruled(&self, verb: Verb) -> bool {
-        self.is_open(verb)
+        self.is_open(verb) && !(verb == Verb::Read && self.has_read_limits)
     }
 }
 

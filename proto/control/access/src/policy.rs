@@ -121,6 +121,8 @@ pub struct Policy {
     pub rules: Vec<Rule>,
     /// What tokens are about: it needs one, unless a rule allows it.
     pub tokens: Vec<Verb>,
+    /// Whether `objects.read` limits what clients may read.
+    pub has_read_limits: bool,
     /// Whether tokens can allow to delete recordings.
     pub deletes_by_token: bool,
     /// What only clients on this machine may do without a key, because no rule is about it.

@@ -268,6 +268,11 @@ codes! {
         /// A configuration file, a key file or a certificate has
         /// [changed](docs/configuration.md#changes-while-a-node-runs), and the change is not in effect.
         ConfigNotApplied "config_not_applied" Warning "Correct the file, or restart the node if the cause says so.",
+        /// The data is from a [backup, a copy or a lost data folder](docs/storage.md#restore), and may lack later changes. Only
+        /// operators are admitted, no job runs, and nothing is deleted.
+        ServerClosed "server_closed" Critical "Run selvage open, which shows what will open and asks before it opens the server.",
+        /// Access rules, tokens or a webhook have guarded this data, and an edge's configuration [has none](docs/access.md#missing-rules).
+        RulesMissing "rules_missing" Critical "Give the node its configuration file. To admit everybody instead, run selvage open.",
         /// The [access rules](docs/access.md#rules) of an edge refuse every viewer of a public channel, or the tokens that a
         /// private channel admits.
         ChannelClosed "channel_closed" Warning "Allow play for the stream in the access rules, or change the channel's setting.",

@@ -45,6 +45,11 @@ pub fn after_restore(entry: LogIndex) -> Write {
     Write::new(&format!("{RESTORED}{entry}"), LogIndex(0), Some(&Reason))
 }
 
+/// Closes the data as a restore does.
+pub fn close(draft: &mut Draft<'_>, entry: LogIndex) {
+    draft.overwrite(&format!("{RESTORED}{entry}"), &Reason);
+}
+
 /// See [`Closure::is_restored`].
 #[must_use]
 pub fn is_restored(tables: &Tables) -> bool {

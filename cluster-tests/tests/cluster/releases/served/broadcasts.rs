@@ -146,6 +146,10 @@ pub(super) fn check_labels(written: &Path) {
     );
     copy(&written.join(recordings), &folder.path().join(recordings)).unwrap();
     let server = start(Server::in_folder(folder.path()));
+    server
+        .api
+        .until("/opening", |review| review["restored"] == true);
+    server.tell("open --yes");
     let listed = server.api.until("/broadcasts?stream=live/choir", |listed| {
         listed["broadcasts"][4].is_object()
     });

@@ -53,7 +53,7 @@ impl Edits {
         let segments: Vec<Segment> = gathered.segments().collect();
 
         // The row must know what this session has replaced, or that would return.
-        catalog::note_start(raft).await?;
+        self.context.note_start().await?;
         let row = self.passes.update_row(key, &before, &gathered).await?;
         self.passes
             .claim_uploaded(key, &row.catalog, &gathered)

@@ -277,9 +277,11 @@ impl<'a> Steps<'a> {
                 .in_folder(move |it, key| it.discard(key, &segments))
                 .await;
         }
-        let removed = match self.passes.context.setup.settings.keep_trash.is_zero() {
-            true => self.bucket()?.remove(&self.key, &segments).await,
-            false => self.bucket()?.discard(&self.key, &segments).await,
+        let setup = &self.passes.context.setup;
+        let removed = if setup.settings.keep_trash.is_zero() && setup.folder.may_delete() {
+            self.bucket()?.remove(&self.key, &segments).await
+        } else {
+            self.bucket()?.discard(&self.key, &segments).await
         };
         removed
             .map(|()| segments.len() as u64)

@@ -55,6 +55,13 @@ impl Folder {
         }
     }
 
+    /// Whether another log uses this folder, or has used it.
+    pub(crate) fn has_other_marker(&self) -> bool {
+        let own = format!("{:x}", self.log());
+        let markers = fs::read_dir(self.own("logs")).into_iter().flatten();
+        markers.flatten().any(|marker| marker.file_name() != *own)
+    }
+
     /// The other logs whose origins run on this folder.
     pub fn neighbours(&self) -> Vec<u64> {
         let entries = fs::read_dir(self.own("logs"))

@@ -5,19 +5,42 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::time::UNIX_EPOCH;
 
 use model::StreamKey;
 use model::date::SET_SINCE_MS;
+use origin_raft::RaftHandle;
 use recording::Segment;
 
 use super::Folder;
 use crate::TRASHED;
 
+/// The Raft log that says whether anything [may be deleted](settings::closure::may_delete).
+#[derive(Default)]
+pub(super) struct Hold(OnceLock<RaftHandle>);
+
+impl std::fmt::Debug for Hold {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Hold")
+    }
+}
+
 impl Folder {
+    /// From now on, the trash takes everything and loses nothing while this Raft log is closed.
+    pub(crate) fn hold_while_closed(&self, raft: RaftHandle) {
+        self.0.hold.0.get_or_init(|| raft);
+    }
+
+    /// See [`settings::closure::may_delete`].
+    pub(crate) fn may_delete(&self) -> bool {
+        let raft = self.0.hold.0.get();
+        raft.is_none_or(|raft| settings::closure::may_delete(&raft.tables()))
+    }
+
     /// Moves segments to the trash, or removes them if there is none or space is short. Returns how many were there.
     pub(crate) fn discard(&self, key: &StreamKey, segments: &[Segment]) -> io::Result<u64> {
-        if self.0.settings.keep_trash.is_zero() || self.is_short_of_space() {
+        if self.may_delete() && (self.0.settings.keep_trash.is_zero() || self.is_short_of_space()) {
             return self.remove(key, segments);
         }
         let batch = node::clock::since_1970().as_secs().to_string();
@@ -73,7 +96,7 @@ impl Folder {
         let needed = keep_free.saturating_add(bytes);
         let has_room = || !self.free().is_ok_and(|free| free < needed);
         let makes_room = |(_, batch)| fs::remove_dir_all::<PathBuf>(batch).is_ok() && has_room();
-        if has_room() || self.batches().into_iter().any(makes_room) {
+        if has_room() || self.may_delete() && self.batches().into_iter().any(makes_room) {
             Ok(())
         } else {
             full("its disk is full, or has less than record.keep_free left")

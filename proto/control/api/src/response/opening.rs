@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub struct Opening {
     /// Names the reasons why the server is closed. Null if the server is open.
     pub review: Option<String>,
-    /// The data is from a backup or a copy. Only operators are admitted, no job runs, and nothing is deleted.
+    /// The data is from a backup, a copy or a lost data folder. Only operators are admitted, no job runs, and nothing is deleted.
     pub restored: bool,
     /// Those of `play` and `read` for which an edge has no access rules, so that everybody may do them once the server is open.
     pub unruled: Vec<String>,

@@ -84,4 +84,5 @@ fn rules_tokens_the_webhook_and_limits_of_objects_are_guards() {
     assert_eq!(with(|own| own.rules.push(everybody(Verb::Play))), (0, 2));
     assert_eq!(with(|own| own.webhook.push(Verb::Play)), (1, 2));
     assert_eq!(with(|own| own.tokens.push(Verb::Read)), (2, 1));
+    assert_eq!(with(|own| own.has_read_limits = true), (2, 1));
 }
