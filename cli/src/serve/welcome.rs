@@ -256,8 +256,7 @@ impl Server {
             text += &format!("  Console      {console}\n  Token        {token}\n");
         }
         if key.is_some() {
-            text += "\nThe stream key is not shown again. The channel's page in the console makes a new one.\n\
-                Keep the token on another disk: no backup can be restored without it.\n";
+            text += "\nThe stream key is not shown again. Keep the token on another disk: no backup can be restored without it.\n";
         }
         Ok(text)
     }

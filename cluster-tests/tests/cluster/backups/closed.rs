@@ -13,7 +13,8 @@ use super::server::copy;
 const RECORDING: &str = "/recordings/live/main.flv";
 
 fn status(server: &Server, path: &str) -> u16 {
-    http::get(server.rtmp, path).unwrap().0
+    let response = http::Request::new("GET", path).send(server.rtmp);
+    response.unwrap().status
 }
 
 #[track_caller]

@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 use selvage_cluster_tests::lab::{SOON, Server, http, numbered, until};
 
 fn status(server: &Server, path: &str) -> u16 {
-    http::get(server.rtmp, path).unwrap().0
+    let response = http::Request::new("GET", path).send(server.rtmp);
+    response.unwrap().status
 }
 
 #[test]
