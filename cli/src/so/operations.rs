@@ -16,7 +16,7 @@ use cli_exit::{self as exit, Failure};
 pub(crate) struct Append {
     #[command(flatten)]
     pub(super) write: WriteArgs,
-    /// Drop the oldest items beyond this length.
+    /// Drop the oldest items beyond this length. Ignored unless the client may write the object.
     #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=4096))]
     max: u32,
 }
