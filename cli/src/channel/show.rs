@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use api::response::{Channel, ChannelRule, ChannelSummary, Ladder, Link, OnAir, Poster, Preset};
+use api::response::{
+    Channel, ChannelRule, ChannelSummary, Ladder, Link, OnAir, Poster, Preset, SrtKey,
+};
 
 use crate::columns::{table, text};
 use crate::inspect::cells;
@@ -94,8 +96,12 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
         },
     );
     if let Some(srt) = &site.srt {
-        let key = key.unwrap_or("KEY");
-        add("SRT", format!("{srt}?streamid=publish:live/{key}"));
+        let placeholders = || SrtKey {
+            key: "SRT_KEY".to_owned(),
+            passphrase: "PASSPHRASE".to_owned(),
+        };
+        let own = key.and_then(SrtKey::of).unwrap_or_else(placeholders);
+        add("SRT", own.url(srt, "live/"));
     }
     if let Some(whip) = &site.whip {
         let url = format!("{whip}/live/whip, with the stream key as the bearer token");
