@@ -252,9 +252,14 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let issued = channel
                 .ask(|name| routes::ReplaceChannelKey { name, body })
                 .await?;
-            channel
-                .admin
-                .print(&issued.json, &format!("{}\n", issued.key))
+            let admin = &channel.admin;
+            admin.print(&issued.json, &format!("{}\n", issued.key))?;
+            if let Some(srt) = issued.srt.as_ref().filter(|_| !admin.json)
+                && let Some(server) = Site::of(admin).await.srt
+            {
+                crate::remote::warn(&format!("the SRT URL is {}", srt.url(&server, "live/")));
+            }
+            Ok(())
         }
         Command::Poster(command) => command.run(Slot::Poster).await,
         Command::Picture(command) => command.run(Slot::Picture).await,

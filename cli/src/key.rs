@@ -120,7 +120,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
             if !admin.json {
                 let is_publisher = may.to_ascii_lowercase().contains("publish");
                 let site = Site::of(admin).await;
-                let srt = (site.srt.as_ref().filter(|_| is_publisher)).zip(SrtKey::of(key));
+                let srt = (site.srt.as_ref().filter(|_| is_publisher)).zip(issued.srt.as_ref());
                 let srt = srt.map(|(server, srt)| {
                     srt.url(server, &before_key(on.as_deref(), public.as_deref()))
                 });
@@ -152,9 +152,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
             let name = name.clone();
             let issued = admin.ask(RotateKey { name, body }).await?;
             admin.print(&issued.json, &format!("{}\n", issued.key))?;
-            if let Some(SrtKey { key, passphrase }) =
-                SrtKey::of(&issued.key).filter(|_| !admin.json)
-            {
+            if let Some(SrtKey { key, passphrase }) = issued.srt.as_ref().filter(|_| !admin.json) {
                 say(&format!(
                     "An SRT encoder uses {key} in place of the key, with the passphrase {passphrase}"
                 ));

@@ -168,9 +168,11 @@ impl Channels {
         if is_closed {
             check_confirmed(&stored.unconfirmed)?;
         }
+        let key = stored.changed.key.and(Some(key));
         Ok(CreatedChannel {
             channel: self.show_channel(name).await?,
-            key: stored.changed.key.and(Some(key)),
+            srt: key.as_deref().and_then(response::SrtKey::of),
+            key,
         })
     }
 
@@ -208,7 +210,7 @@ impl Channels {
         let change = Change::NewKey { secret, grace };
         let stored = self.change_channel(name, &change).await?;
         let name = stored.changed.key.unwrap_or_default();
-        Ok(IssuedKey { name, key })
+        Ok(IssuedKey::new(name, key))
     }
 
     async fn new_link(

@@ -63,7 +63,7 @@ impl KeyChange {
             let secret = secret.map_err(Error::Unavailable)?;
             let hashed = (name.clone(), access::issued::hash(secret.expose()));
             let key = secret.expose().to_owned();
-            Ok::<_, Error>((hashed, Some(IssuedKey { name, key })))
+            Ok::<_, Error>((hashed, Some(IssuedKey::new(name, key))))
         };
         let (change, issued) = match self {
             Self::Issue(key) => {

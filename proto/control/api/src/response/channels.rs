@@ -71,6 +71,8 @@ pub struct CreatedChannel {
     pub channel: Channel,
     /// The stream key, which is not shown again. It is null if a key stands for the stream already.
     pub key: Option<String>,
+    /// Null if `key` is null.
+    pub srt: Option<super::SrtKey>,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]

@@ -44,6 +44,18 @@ pub struct IssuedKey {
     pub name: String,
     /// The secret, which is not shown again.
     pub key: String,
+    /// Null if the key does not fit into a stream ID.
+    #[serde(default)]
+    pub srt: Option<SrtKey>,
+}
+
+impl IssuedKey {
+    /// The response for a new secret.
+    #[must_use]
+    pub fn new(name: String, key: String) -> Self {
+        let srt = SrtKey::of(&key);
+        Self { name, key, srt }
+    }
 }
 
 /// What an SRT encoder uses instead of a key, because SRT sends its stream ID in clear.
