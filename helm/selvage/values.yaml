@@ -440,8 +440,7 @@ workers:
     # UDP ports of pulls that are SRT listeners, such as [9000] for "srt://0.0.0.0:9000?mode=listener". If there are
     # any, the chart creates the Service -worker-srt. Only the worker that has the job listens, but the Service chooses
     # among all workers, so use one worker. With N workers, one attempt in N succeeds, and the encoder must retry from a
-    # new source port. Whoever reaches the port can publish the stream: restrict the networks, or use a url_file whose
-    # URL has a passphrase.
+    # new source port. A listener's URL needs a passphrase, so put it into a url_file.
     ports: []
     # LoadBalancer, NodePort or ClusterIP. Default: that of the other edges' UDP Service.
     type: ""

@@ -34,7 +34,7 @@ const PUBLIC: [&str; 11] = [
 ];
 
 /// The API fields that `running` gives a canary.
-pub(super) const FIELDS: [&str; 8] = [
+pub(super) const FIELDS: [&str; 9] = [
     "/channels/{name}/camera key",
     "/channels/{name}/camera url",
     "/channels/{name}/destinations key",
@@ -43,6 +43,7 @@ pub(super) const FIELDS: [&str; 8] = [
     "/jobs url",
     "/keys key",
     "/keys/{name}/rotate key",
+    "/revocations secrets",
 ];
 
 pub(super) struct Canaries {

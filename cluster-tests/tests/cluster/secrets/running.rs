@@ -121,6 +121,7 @@ fn use_api(canaries: &Canaries, api: &Api, server: SocketAddr) {
             json!({"name": "amy", "as": "live/a", "key": format!("{key}old")}),
         ),
         ("/keys/amy/rotate", json!({"key": key})),
+        ("/revocations", json!({"secrets": [secret]})),
     ] {
         let (text, mut slips) = (body.to_string(), Vec::new());
         slips.extend([

@@ -276,8 +276,8 @@ codes! {
         /// The [access rules](docs/access.md#rules) of an edge refuse every viewer of a public channel, or the tokens that a
         /// private channel admits.
         ChannelClosed "channel_closed" Warning "Allow play for the stream in the access rules, or change the channel's setting.",
-        /// An application that `access.needs_script` lists has no [script](docs/scripts.md#access), so its clients are refused.
-        ScriptMissing "script_missing" Warning "Deploy the script with selvage app deploy, or take the application out of access.needs_script.",
+        /// An application has lost its [script](docs/scripts.md#access), so its clients are refused.
+        ScriptMissing "script_missing" Warning "Deploy the script with selvage app deploy, or open the application with selvage app forget.",
         /// A public port accepts the admin token without TLS.
         AdminWithoutTls "admin_without_tls" Warning "Set listen.rtmps and admin.require_tls = true, or turn admin.public off.",
         /// The [authorization webhook](docs/webhooks.md#authorization-webhook) or the key set for tokens does not answer.
