@@ -116,8 +116,10 @@ fn the_command_sets_up_a_channel_that_a_backup_restores() {
     ask(&format!("backup {}", archive.display())).well("backup");
     let before = server.api.must("GET /channels/stage");
     server.process.kill();
-    run(restored, "restore backup --data selvage-data").well("restore");
+    std::fs::write(restored.join("kept.token"), &server.api.token).unwrap();
+    run(restored, "restore backup --token-file kept.token").well("restore");
     let server = Server::start(restored);
+    server.tell("open --yes");
     server
         .api
         .until("/channels/stage", |it| it["links"] == before["links"]);
