@@ -14,7 +14,7 @@ pub use self::ask::{Ask, Method, Style};
 pub use self::bitrate::Bitrate;
 
 /// Access control. Everybody may play and read what no rule is about.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[allow(clippy::struct_excessive_bools, reason = "independent settings")]
 pub struct Access {
@@ -42,22 +42,6 @@ pub struct Access {
     /// Whether `objects.read` limits what clients may read.
     #[serde(skip)]
     pub(crate) has_read_limits: bool,
-}
-
-impl Default for Access {
-    fn default() -> Self {
-        Self {
-            open: false,
-            trust_loopback: false,
-            http_without_script: Vec::new(),
-            refuse: Vec::new(),
-            allow: Vec::new(),
-            tokens: TokenRules::default(),
-            ask: Ask::default(),
-            has_object_limits: false,
-            has_read_limits: false,
-        }
-    }
 }
 
 /// JSON Web Tokens.
