@@ -277,7 +277,7 @@ fn the_initial_recording_setting_is_decided_once_and_is_no_command() {
 fn a_recording_command_outlasts_those_for_other_streams() {
     let mut log = Log::migrated();
     let stream = |number: u64| name(&format!("cam{number}")).stream();
-    let command = |number| record::Command::after(None, false, number);
+    let command = |number| record::Command::after(None, false, number + 1);
     for numbers in [0..1, 1..600, 600..1_200] {
         let merged = log.transact(|draft| {
             for number in numbers.clone() {
