@@ -8,7 +8,7 @@
 //! * After a restore, broadcasts are as the backup has them, and what was recorded later is no more open than it was then. A frame whose
 //!   broadcast is unknown is public if it was so when it was recorded, and for operators otherwise.
 //!
-//! The last rule has the one exception: a closing that is newer than the backup is lost for frames that were open before it.
+//! The last rule describes a server that its operator has reviewed and opened. Until then, it gives no frame to any viewer.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, frames_in};
+use selvage_cluster_tests::lab::numbered::{FrameId, Manual, RATE, frames_below, frames_in};
 use selvage_cluster_tests::lab::{Api, SOON, Server, ServerPlan, Viewer, until};
 use serde_json::json;
 use sim::privacy::{
@@ -224,15 +224,23 @@ impl Subject for Serve {
                     "restore backup-{}.tar --data data-{}",
                     self.backup.0, self.data
                 ));
-                let said = restore.well("restore").stdout;
-                assert!(said.contains("are public again"), "{said}");
+                restore.well("restore");
                 self.start();
+                let (edge, query) = (self.edge(), &self.link);
+                assert_eq!(frames_at(edge, &format!(".flv?{query}")), []);
+                self.server().tell("open --yes");
             }
             Act::LoseLog => {
                 self.kill();
                 self.data += 1;
                 self.configure(RULE);
                 self.start();
+                // Only recordings of another Raft log close a new one.
+                if !frames_below(&self.folder.path().join("recordings")).is_empty() {
+                    self.api()
+                        .until("/opening", |review| review["restored"] == true);
+                    self.server().tell("open --yes");
+                }
                 self.link = create(self.api(), false);
                 until_known(self.api());
             }

@@ -190,7 +190,8 @@ impl World {
         let mut lost = Manual::publish(self.nodes.edges[0].addr, lobby);
         until_costly("the fallback is ready", SOON, || {
             lost.send(0, 0..RATE);
-            let state = api.ask(&format!("GET /channels/{lobby}")).1["fallback"]["jobs"][0]["state"].take();
+            let state =
+                api.ask(&format!("GET /channels/{lobby}")).1["fallback"]["jobs"][0]["state"].take();
             (state == "idle").then_some(())
         });
         let pull = json!({"kind": "pull", "streams": format!("live/{}", Source::Pull.name()), "url": self.url(Source::Channel)});

@@ -66,10 +66,14 @@ const NOT_DRAWN: &[(&str, &str)] = &[
         "they only end an outlet or a source",
         "removeChannelDestination removeChannelCamera removeChannelQualities removeChannelFallback removeRule restartRule drain",
     ),
+    (
+        "it only ends an operator's ticket or preview",
+        "revokeTemporary",
+    ),
     ("they only add a source", "setChannelCamera storeSegment"),
     (
         "keys and bans open no channel; the access matrix has them",
-        "issueKey revokeKey rotateKey liftBan",
+        "issueKey revokeKey rotateKey liftBan openPath",
     ),
     (
         "they change no media",
@@ -77,7 +81,7 @@ const NOT_DRAWN: &[(&str, &str)] = &[
     ),
     (
         "a script is an outlet, however it was installed",
-        "deployApplication reloadApplication rollBackApplication",
+        "deployApplication reloadApplication rollBackApplication forgetScript",
     ),
 ];
 
