@@ -120,7 +120,7 @@ impl Service {
                     return Ok(content);
                 }
                 Err(status) if status.code() != Code::NotFound => {
-                    failure = Status::unavailable(silent)
+                    failure = Status::unavailable(silent);
                 }
                 Ok(_) | Err(_) => {}
             }
