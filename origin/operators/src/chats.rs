@@ -181,7 +181,7 @@ impl Chats {
         for owner in owners.await.unwrap_or_default() {
             match owner {
                 Owner::Channel(name) => {
-                    result = result.and(self.look_after_rules(ledger, &name).await)
+                    result = result.and(self.look_after_rules(ledger, &name).await);
                 }
                 Owner::Chat(chat) => chats.extend([chat]),
             }

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use selvage_cluster_tests::fixture::Fixture;
 use selvage_cluster_tests::lab::access::SIGNING_SECRET;
 use selvage_cluster_tests::lab::cluster::Node;
-use selvage_cluster_tests::lab::http::{self, Request};
+use selvage_cluster_tests::lab::http::Request;
 use selvage_cluster_tests::lab::peer::publish;
 use selvage_cluster_tests::lab::process::selvage;
-use selvage_cluster_tests::lab::raw::dial_from_elsewhere;
+use selvage_cluster_tests::lab::raw::{Raw, dial_from_elsewhere};
 use selvage_cluster_tests::lab::{
     Cluster, PLAYER, Process, SOON, Settings, bridge, ports, until, until_some,
 };
@@ -150,9 +150,12 @@ impl MediaCluster {
             .body(key.to_string().as_bytes())
             .send(self.admin);
         issued.unwrap().into_success().unwrap();
-        let path = format!("/selvage/status/live/a?key={}", secret(name));
+        // An HTTP request would count as a viewer for some time.
         until("the edge knows the key", SOON, || {
-            http::get(edge.node.addr, &path).unwrap().0 == 200
+            let mut raw = Raw::connect(edge.node.addr, "live").unwrap();
+            let stream = raw.create_stream().unwrap();
+            let played = raw.play(stream, &format!("a?key={}", secret(name)));
+            played.is_ok_and(|code| code == "NetStream.Play.Start")
         });
     }
 

@@ -59,6 +59,8 @@ fn links_and_commands_keep_their_broadcasts_after_the_raft_log_is_lost() {
     drop(lost);
 
     let choir = Choir::start(folder.path(), "new");
+    (choir.server.api).until("/opening", |review| review["restored"] == true);
+    choir.server.tell("open --yes");
     choir
         .server
         .api
