@@ -191,7 +191,7 @@ fn simple_kind(name: &str) -> Option<&'static str> {
         "Secret" => "secret string",
         "PathBuf" | "SecretFile" => "path",
         "SocketAddr" => "IP address and port",
-        "duration" | "Time" => "duration",
+        "duration" | "retention" | "Time" | "Retention" => "duration",
         "duration_option" => "duration or `off`",
         "Coalesce" => "duration or `picture`",
         "bytes" => "size",

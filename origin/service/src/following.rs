@@ -70,7 +70,7 @@ impl Service {
         // The only voter commits no change while it cannot write.
         if !fault.is_some_and(|fault| fault.is_read_only()) {
             let list = |draft: &mut Draft<'_>| {
-                lease::list(draft, edge.as_str(), stance);
+                settings::closure::list_edge(draft, edge.as_str(), stance);
                 Ok(())
             };
             self.raft.transact(list).await.ok()?;

@@ -1,7 +1,7 @@
 //! The rows that keep data [closed](access::closure), and the one step that opens it.
 
 use access::Verb;
-use access::closure::{Actions, Closure};
+use access::closure::{Actions, Closure, Stance};
 use bytes::Bytes;
 use ledger::tables::{Draft, Schema, Tables, Write};
 use model::LogIndex;
@@ -71,9 +71,10 @@ pub fn of(tables: &Tables) -> Closure {
     }
 }
 
-/// Notes that an edge guards these actions. The draft stays empty if that is known.
-pub(crate) fn remember(draft: &mut Draft<'_>, guarded: Actions) {
-    for key in guarded.verbs().map(key_of) {
+/// Lists an edge as the holder of a [lease], and remembers the actions that it guards. The draft stays empty if both are known.
+pub fn list_edge(draft: &mut Draft<'_>, edge: &str, stance: Stance) {
+    lease::list(draft, edge, stance);
+    for key in stance.guarded.verbs().map(key_of) {
         if draft.get::<Reason>(&key).is_none() {
             draft.put(&key, Some(&Reason));
         }

@@ -68,8 +68,8 @@ pub(crate) fn stances(tables: &Tables) -> impl Iterator<Item = (&str, Stance)> {
     rows.map(|(edge, row)| (edge, row.stance))
 }
 
-/// Lists an edge as a holder, and [remembers](crate::closure) its guards. The draft stays empty if both are known.
-pub fn list(draft: &mut Draft<'_>, edge: &str, stance: Stance) {
+/// Lists an edge as a holder. The draft stays empty if the edge is listed so.
+pub(crate) fn list(draft: &mut Draft<'_>, edge: &str, stance: Stance) {
     let active = Holder {
         is_retiring: false,
         stance,
@@ -77,7 +77,6 @@ pub fn list(draft: &mut Draft<'_>, edge: &str, stance: Stance) {
     if draft.get(edge) != Some(active) {
         draft.put(edge, Some(&active));
     }
-    crate::closure::remember(draft, stance.guarded);
 }
 
 /// The writes that retire the holders which have left.

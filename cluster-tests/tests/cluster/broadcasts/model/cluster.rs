@@ -30,6 +30,9 @@ use self::outlets::{Source, Visit, Way};
 
 const ACTS: usize = 5;
 
+/// Frames of a recording segment, at most.
+const SEGMENT_FRAMES: usize = 70;
+
 const STREAM: &str = "?stream=live/choir";
 
 struct World {
@@ -489,9 +492,10 @@ impl World {
             Act::DeleteRecording => {
                 self.oracle.kept.clear();
                 self.ask_during(fault, "DELETE /recordings/live/choir")?;
-                // The live stream goes on from its last key frame.
+                // The new recording begins with the segment that was being made, and the live stream goes on.
+                let judged = self.oracle.judged.iter().rev().skip(SEGMENT_FRAMES);
                 self.oracle
-                    .close(Reason::NotRecorded, self.oracle.judged.clone());
+                    .close(Reason::NotRecorded, judged.copied().collect());
                 self.state.is_recorded = None;
             }
             Act::StopRecording => {

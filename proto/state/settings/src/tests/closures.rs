@@ -12,7 +12,7 @@ const NONE: Actions = Actions::from_bits(0);
 impl Log {
     fn renew(&mut self, edge: &str, guarded: Actions, unruled: Actions) {
         let renewal = self.transact(|draft| {
-            lease::list(draft, edge, Stance { guarded, unruled });
+            closure::list_edge(draft, edge, Stance { guarded, unruled });
             draft.overwrite("", &crate::follow::Position);
             Ok(())
         });
