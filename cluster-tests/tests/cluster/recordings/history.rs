@@ -304,7 +304,10 @@ fn an_origin_without_memory_refuses_all_names_and_exports_a_part() {
     let session = LONG.0.to_string();
     for route in ["segments", &format!("broadcasts/{session}/segments")] {
         let target = format!("/api/v1/{route}?stream=live/camera");
-        let refused = Request::new("GET", &target).send(site.admin).unwrap();
+        let refused = Request::new("GET", &target)
+            .authorized()
+            .send(site.admin)
+            .unwrap();
         assert_eq!(refused.status, 503);
         assert!(refused.text().contains("from_ms"), "{}", refused.text());
     }

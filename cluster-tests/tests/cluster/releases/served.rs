@@ -216,6 +216,11 @@ fn commands_change_and_show_a_server_of_the_previous_release() {
             server.plan.launch = launch;
             server.tell(&line)
         });
+        // Release 0.5.0 puts the stream key itself into the SRT URL.
+        let earlier = earlier.replace(
+            "publish:live/KEY\n",
+            "publish:live/SRT_KEY&passphrase=PASSPHRASE\n",
+        );
         assert_eq!(today, earlier, "{line}");
     }
 }
