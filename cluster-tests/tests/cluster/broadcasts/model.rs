@@ -210,6 +210,7 @@ impl Subject for Serve {
             ),
             Act::BackUp => {
                 self.backup = (self.backup.0 + 1, self.link.clone());
+                fs::write(self.folder.path().join("kept.token"), &self.api().token).unwrap();
                 self.server()
                     .tell(&format!("backup backup-{}.tar --no-media", self.backup.0));
             }
@@ -221,7 +222,7 @@ impl Subject for Serve {
                 self.kill();
                 (self.data, self.link) = (self.data + 1, self.backup.1.clone());
                 let restore = self.plan().run(&format!(
-                    "restore backup-{}.tar --data data-{}",
+                    "restore backup-{}.tar --data data-{} --token-file kept.token",
                     self.backup.0, self.data
                 ));
                 restore.well("restore");
