@@ -47,7 +47,7 @@ pub enum TokenFault {
     Claims,
     /// Its `aud` is not this server's.
     Audience,
-    /// Its `iss` is not the configured issuer.
+    /// The token's `iss` is not the configured issuer.
     Issuer,
     /// Its `from` does not include the client's address.
     Address,

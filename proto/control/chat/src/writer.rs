@@ -16,7 +16,7 @@ const BROWSER_BYTES: std::ops::RangeInclusive<usize> = 16..=128;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Writer {
     pub(crate) id: u64,
-    /// Stands for `id` in all that readers get.
+    /// A keyed hash of `id`. Readers get this number instead of `id`.
     pub(crate) alias: u64,
     pub(crate) address: u64,
     pub(crate) standing: Standing,

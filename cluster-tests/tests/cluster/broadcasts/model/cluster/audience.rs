@@ -110,7 +110,7 @@ impl Shared {
             leaves: began + dice.millis(500, 4_000),
             named: &self.named,
         };
-        // A refusal or a dead edge ends a visit, for some of the lab's clients with a panic. What has arrived before counts.
+        // Some of the lab's clients panic when the edge refuses or dies. The frames that arrived before are still judged.
         let _ = catch_unwind(AssertUnwindSafe(|| visit.make(way, &mut got)));
         self.rounds.lock().push(Round {
             way,

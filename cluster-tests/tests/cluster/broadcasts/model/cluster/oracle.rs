@@ -36,7 +36,7 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     Rehearsed,
-    /// They were sent in private, while the link with this number was valid.
+    /// The frames were sent in private, while the link with this number was valid.
     SentInPrivate(usize),
     DestinationOff,
     NotRecorded,

@@ -18,7 +18,7 @@ use crate::webrtc::caller as webrtc;
 /// The listeners of one edge. They stay the same when the edge restarts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Ports {
-    /// Also for RTMFP and SRT.
+    /// The address for RTMP and HTTP. RTMFP and SRT use the same port over UDP.
     pub(super) plain: SocketAddr,
     tls: SocketAddr,
     rtmpt: SocketAddr,
