@@ -227,11 +227,12 @@ fn hint(
     }
     let stream = example_stream(on);
     let (app, name) = stream.split_once('/').unwrap_or(("live", "NAME"));
-    let obs = match is_publisher {
-        true => format!("OBS     server  {server}/{app}    stream key  {name}?key={key}\n"),
-        false => String::new(),
+    let label = if is_publisher {
+        format!("OBS     server  {server}/{app}    stream key  {name}?key={key}\nOthers")
+    } else {
+        "URL".to_owned()
     };
-    format!("{obs}Others  {server}/{stream}?key={key}\nIt is not shown again.")
+    format!("{label}  {server}/{stream}?key={key}\nIt is not shown again.")
 }
 
 /// A stream that a key covers.

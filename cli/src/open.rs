@@ -164,6 +164,8 @@ impl Review {
         self.channels.iter().map(move |channel| {
             let who = if channel.summary.settings.private {
                 "private: viewers with a link"
+            } else if is_unruled && channel.needs_key {
+                "viewers with a key"
             } else if is_unruled {
                 "public: everybody"
             } else {

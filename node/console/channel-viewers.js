@@ -59,6 +59,7 @@ export function sharing(name, urls) {
     show(
       status,
       h("p", {}, h("strong", {}, channel.private ? "Private. " : "Public. "), meaning),
+      !channel.private && channel.needs_key && h("p", {}, "A key has closed this channel to viewers without a key. The command selvage key open admits them again."),
       !channel.private && addresses(url),
       channel.private && channel.allow_cdn && h("p", {}, "A CDN may serve its viewers, so a revoked share link works for up to two more minutes."),
       row(toggle, channel.private && action(channel.allow_cdn ? "Do not use a CDN" : "Allow a CDN", allowCdn), !channel.private && h("a", { href: url, target: "_blank" }, "Open the viewers' page")),

@@ -64,6 +64,9 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
         "Watch",
         match settings.private {
             true => format!("{page}, with a link from `selvage channel link new {name}`"),
+            false if channel.needs_key => {
+                format!("{page}, with a key: `selvage key list` shows the closed paths")
+            }
             false => page,
         },
     );

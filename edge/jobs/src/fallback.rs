@@ -206,7 +206,7 @@ impl Fallback<'_> {
             }
             let why = if other.is_withheld() {
                 format!(
-                    "the fallback stream {} is private or in a rehearsal",
+                    "the fallback stream {} is private, needs a key, or is in a rehearsal",
                     stream.path()
                 )
             } else {

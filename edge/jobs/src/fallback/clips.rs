@@ -361,7 +361,7 @@ fn invalid_name(name: &str) -> Failure {
 fn grant(context: &Context, name: &str, shown_on: &StreamKey) -> Result<Grant<Play>, Failure> {
     let file = super::named(name).ok_or_else(|| invalid_name(name))?;
     Grant::replay_for(&context.gate, shown_on, file)
-        .ok_or_else(|| unusable_file(name, "it belongs to a private channel"))
+        .ok_or_else(|| unusable_file(name, "it belongs to a private channel, or needs a key"))
 }
 
 /// The segments of a VOD file or a recording, and the grant that opens them.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use ledger::tables::Transaction;
+use ledger::tables::{Draft, Transaction};
 use tokio::sync::watch;
 use tonic::Status;
 use tracing::{debug, info};
@@ -49,5 +49,7 @@ async fn attempt(raft: &RaftHandle) -> Result<bool, Status> {
     if has_old_keys {
         raft.ask_log(Question::ClearOldKeys).await?;
     }
-    Ok(true)
+    let now = crate::unix_seconds();
+    let close = |draft: &mut Draft<'_>| Ok(settings::guard::close_for_earlier_keys(draft, now));
+    Ok(!raft.transact(close).await?)
 }

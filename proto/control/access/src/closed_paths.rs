@@ -49,6 +49,16 @@ impl ClosedPaths {
         }
     }
 
+    /// Whether `shown_on` is closed, and only by paths that also have `source`. Its viewers could then play `source` themselves.
+    pub(crate) fn has_both(&self, shown_on: &str, source: &str) -> bool {
+        let (shown_on, source) = (bare(shown_on), bare(source));
+        let closing = self
+            .play
+            .near(&shown_on)
+            .filter(|pattern| pattern.has(&shown_on));
+        closing.map(|pattern| pattern.has(&source)).min() == Some(true)
+    }
+
     /// Whether an action needs a key in an instance. A client's rights are a list of folders, so one closed object closes all.
     pub(crate) fn has_instance(&self, verb: Verb, app: &str, instance: &str) -> bool {
         self.of(verb).is_some_and(|patterns| {
@@ -66,6 +76,14 @@ impl ClosedPaths {
             Verb::Publish | Verb::Write | Verb::Increment | Verb::Append | Verb::Presence => None,
         }
     }
+}
+
+/// Whether a path that is closed for playing has a stream.
+#[must_use]
+pub fn has_stream(on: &str, stream: &str) -> bool {
+    let mut closed = ClosedPaths::default();
+    closed.set(on, &[Verb::Play]);
+    closed.has_stream(stream)
 }
 
 impl Patterns {

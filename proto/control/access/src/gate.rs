@@ -324,7 +324,8 @@ impl Gate {
             }
             self.check_open(&case.asked)?;
         } else if let Wanted::Play(stream) = &case.asked.wanted {
-            if self.is_privacy_unknown(stream) && now.uptime < case.deadline {
+            let is_unknown = self.is_privacy_unknown(stream) || self.may_have_closed_source(stream);
+            if is_unknown && now.uptime < case.deadline {
                 return Ok(Need::Time(case.deadline));
             }
             self.check_open(&case.asked)?;

@@ -91,10 +91,12 @@ impl KeyChange {
 pub fn list(tables: &settings::Tables) -> Keys {
     let keys = settings::key::all(tables).into_iter().map(show).collect();
     let rows = tables.rows::<settings::guard::ClosedPath>();
-    let closed = rows.map(|(on, row)| ClosedPath {
-        on: owned(on),
-        may: words(row.may),
-    });
+    let closed = rows
+        .filter(|(_, row)| row.may != 0)
+        .map(|(on, row)| ClosedPath {
+            on: owned(on),
+            may: words(row.may),
+        });
     let closed = closed.collect();
     Keys { keys, closed }
 }

@@ -1,8 +1,10 @@
 //! What stays closed after its guard is gone: applications that have had a script, and paths that have had a key for viewers.
 //! Only an operator removes such a row.
 
+use std::collections::BTreeMap;
+
 use access::Verb;
-use access::closed_paths::OPEN_BY_DEFAULT;
+use access::closed_paths::{self, OPEN_BY_DEFAULT};
 use ledger::limits::KEYS_MAX;
 use ledger::tables::{Draft, Tables};
 use serde::{Deserialize, Serialize};
@@ -10,6 +12,9 @@ use serde::{Deserialize, Serialize};
 use crate::Refusal;
 use crate::issued::{self, Key};
 use crate::row::json_table;
+
+/// Paths that one transaction closes.
+const CLOSED_MAX: usize = 200;
 
 /// An application that has had a script, under its name. Edges refuse its clients while no origin has the script.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,7 +26,7 @@ json_table!(Scripted, "scripted-apps");
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClosedPath {
-    /// The actions that need a key, as the bits of [`Key::may`].
+    /// The actions that need a key, as the bits of [`Key::may`]. 0 says that an operator has opened the path of an existing key.
     pub may: u32,
 }
 
@@ -80,9 +85,38 @@ pub fn open(draft: &mut Draft<'_>, on: &str) -> Result<(), Refusal> {
     let why = "no key has closed exactly this path: selvage key list shows the closed paths";
     let on = row_key(on);
     let row = draft.get::<ClosedPath>(&on);
-    row.ok_or_else(|| Refusal::NotFound(why.to_owned()))?;
-    draft.remove::<ClosedPath>(&on);
+    (row.filter(|row| row.may != 0)).ok_or_else(|| Refusal::NotFound(why.to_owned()))?;
+    let has_key = issued::separate(draft.peek()).any(|named| row_key(&named.key.on) == on);
+    draft.put(&on, has_key.then(ClosedPath::default).as_ref());
     Ok(())
+}
+
+/// Closes some paths whose valid keys a release up to 0.5.0 has issued. Returns whether there may be more.
+///
+/// A key without a path closes nothing here. It names no stream as confidential, and would take every public channel off the air.
+pub fn close_for_earlier_keys(draft: &mut Draft<'_>, now: u64) -> bool {
+    let mut paths = BTreeMap::<String, u32>::new();
+    for key in issued::separate(draft.peek()).map(|named| named.key) {
+        let (on, may) = (row_key(&key.on), key.may & issued::bits(&OPEN_BY_DEFAULT));
+        if may != 0
+            && !on.is_empty()
+            && key.is_valid(now)
+            && draft.peek().get::<ClosedPath>(&on).row.is_none()
+        {
+            *paths.entry(on).or_default() |= may;
+        }
+    }
+    for (on, may) in paths.iter().take(CLOSED_MAX) {
+        draft.put(on, Some(&ClosedPath { may: *may }));
+    }
+    paths.len() > CLOSED_MAX
+}
+
+/// Whether a key has closed the stream with this path to viewers without a key.
+#[must_use]
+pub fn needs_key(tables: &Tables, path: &str) -> bool {
+    let mut rows = tables.rows::<ClosedPath>();
+    rows.any(|(on, row)| row.may & issued::PLAY != 0 && closed_paths::has_stream(on, path))
 }
 
 fn row_key(on: &str) -> String {

@@ -29,6 +29,11 @@ impl Gate {
         self.policy.is_open(Verb::Play) && !(self.closed.has_any(Verb::Play) && is_closed())
     }
 
+    /// Whether a key has closed a stream, and no access rule decides instead.
+    pub(super) fn needs_key(&self, stream: &StreamKey) -> bool {
+        self.policy.is_open(Verb::Play) && !self.is_open_to_play(stream)
+    }
+
     /// Until the rules for renditions are known, any ending of a name may be a rendition's suffix.
     pub(super) fn may_have_closed_source(&self, stream: &StreamKey) -> bool {
         self.suffixes.is_none() && self.closed.has_any(Verb::Play) && {

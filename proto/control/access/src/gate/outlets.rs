@@ -10,9 +10,10 @@ use crate::channel::ChannelName;
 /// Who gets what a part of the server reads from a live stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outlet {
-    /// Anybody, such as the members of a group. They get no private channel and no rehearsal.
+    /// Anybody, such as the members of a group. They get no private channel, no rehearsal, and nothing that needs a key.
     Public,
-    /// The viewers of this stream, whose fallback plays another stream. They get what [`Self::Public`] gets, and their own channel.
+    /// The viewers of this stream, whose fallback plays another stream. They get what [`Self::Public`] gets, their own channel, and
+    /// what their key opens.
     Fallback(StreamKey),
     /// The destination of the rule with this name, which names the stream. It gets no rehearsal, and nothing while it is off.
     Destination(String),
@@ -41,8 +42,8 @@ impl Gate {
         grant
     }
 
-    /// The grant for a recording that the fallback of the stream `shown_on` repeats. `None` if the recording belongs to another channel
-    /// that is private. Only a private channel shows private broadcasts, and only its own. The holder asks again after each change of the
+    /// The grant for a recording that the fallback of the stream `shown_on` repeats. `None` if the recording is closed to that
+    /// stream's viewers. Only a private channel shows private broadcasts, and only its own. The holder asks again after each change of the
     /// settings.
     #[must_use]
     pub fn replay_for(
@@ -52,7 +53,7 @@ impl Gate {
         now: Now,
     ) -> Option<Grant<Play>> {
         let is_own = self.have_one_channel(&recording, shown_on);
-        if !is_own && !self.is_public(&recording, now) {
+        if !is_own && !self.may_show(&recording, Some(shown_on), now) {
             return None;
         }
         let mut grant = Grant::for_server(recording, Wanted::Play);
@@ -65,7 +66,8 @@ impl Gate {
         match outlet {
             Outlet::Fallback(shown_on) if self.have_one_channel(stream, shown_on) => true,
             _ if self.is_rehearsed(stream) => false,
-            Outlet::Public | Outlet::Fallback(_) => self.is_public(stream, now),
+            Outlet::Public => self.may_show(stream, None, now),
+            Outlet::Fallback(shown_on) => self.may_show(stream, Some(shown_on), now),
             Outlet::Destination(rule) => {
                 let channel = self.owner_of(stream);
                 let stopped = channel.and_then(|name| self.stopped_destinations.get(&name));
@@ -75,8 +77,13 @@ impl Gate {
         }
     }
 
-    fn is_public(&self, stream: &StreamKey, now: Now) -> bool {
-        !self.needs_link(stream) && !self.was_deleted(stream, now)
+    /// Whether a stream is open to the viewers of `shown_on`, or to anybody.
+    fn may_show(&self, stream: &StreamKey, shown_on: Option<&StreamKey>, now: Now) -> bool {
+        let has_same_keys =
+            |shown_on: &StreamKey| self.closed.has_both(&shown_on.path(), &stream.path());
+        !self.needs_link(stream)
+            && !self.was_deleted(stream, now)
+            && (!self.needs_key(stream) || shown_on.is_some_and(has_same_keys))
     }
 
     fn have_one_channel(&self, one: &StreamKey, other: &StreamKey) -> bool {

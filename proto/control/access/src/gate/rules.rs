@@ -35,10 +35,14 @@ impl Gate {
             Wanted::Publish(stream) | Wanted::Delete(stream) if caller.is_server => {
                 Ok(open(stream))
             }
-            // A script passes on what it plays, so a channel is as closed to it as to a viewer.
-            Wanted::Play(stream) if caller.is_server => self
-                .by_channel(caller, stream, now)
-                .unwrap_or_else(|| Ok(open(stream))),
+            // A script passes on what it plays, so it needs the link or the key that a viewer needs.
+            Wanted::Play(stream) if caller.is_server => {
+                match self.by_channel(caller, stream, now) {
+                    Some(decided) => decided,
+                    None if self.needs_key(stream) => self.by_key(caller, stream, now),
+                    None => Ok(open(stream)),
+                }
+            }
             Wanted::Play(stream) | Wanted::Delete(stream) if self.is_named_by_key(stream) => {
                 Err(Refusal::new(Cause::Denied, KEY_AS_NAME_CODE, KEY_AS_NAME))
             }

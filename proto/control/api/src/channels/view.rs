@@ -59,6 +59,7 @@ impl View<'_> {
             .row
             .stream_key(tables, self.name, now)
             .map(|it| it.name);
+        shown.needs_key = settings::guard::needs_key(tables, &self.name.path());
         shown.picture = self.row.picture.as_ref().map(poster::show);
         shown.destinations = rules.destinations;
         shown.camera = rules.camera;

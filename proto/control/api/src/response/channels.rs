@@ -48,6 +48,8 @@ pub struct Channel {
     pub summary: ChannelSummary,
     /// The name of its stream key.
     pub key_name: Option<String>,
+    /// A key for `play` has closed the channel's stream to viewers without a key, unless an access rule lists that action.
+    pub needs_key: bool,
     /// Applies if `keep_seconds` is null. 0 keeps recordings.
     pub configured_keep_seconds: u64,
     /// The picture for the fallback.

@@ -58,3 +58,36 @@ fn a_guard_is_not_forgotten_while_an_edge_has_it() {
     log.apply(&Command::Tables(ledger::tables::Entry { number: 0, write }));
     assert_eq!(log.open(&reviewed), Ok(true));
 }
+
+#[test]
+fn a_key_of_an_earlier_release_closes_its_path_until_an_operator_opens_it() {
+    use crate::guard;
+    use crate::key::{Key, PLAY};
+
+    let mut log = Log::migrated();
+    let issue = |draft: &mut crate::Draft<'_>| {
+        for (name, until) in [("club", None), ("expired", Some(5))] {
+            let (may, on) = (PLAY, format!("live/{name}"));
+            draft.put(
+                name,
+                Some(&Key {
+                    may,
+                    on,
+                    until,
+                    ..Key::default()
+                }),
+            );
+        }
+        Ok(())
+    };
+    log.transact(issue).unwrap();
+    let converted = |log: &mut Log| {
+        log.transact(|draft| Ok(guard::close_for_earlier_keys(draft, 10)))
+            .unwrap();
+        ["live/club", "live/expired"].map(|path| guard::needs_key(log.tables(), path))
+    };
+    assert_eq!(converted(&mut log), [true, false]);
+    log.transact(|draft| guard::open(draft, "live/club"))
+        .unwrap();
+    assert_eq!(converted(&mut log), [false, false]);
+}

@@ -111,3 +111,35 @@ fn nobody_passes_before_the_closed_paths_are_known() {
         "Unavailable"
     );
 }
+
+#[test]
+fn a_key_closes_its_streams_to_groups_scripts_and_the_fallbacks_of_other_streams() {
+    let (club, lobby) = (stream("tv/club"), stream("tv/lobby"));
+    let outlets = [Outlet::Public, Outlet::Fallback(lobby.clone())];
+    let mut gate = running(Policy::default());
+    gate.learn_suffixes(Vec::new());
+    let mut grants = outlets
+        .clone()
+        .map(|outlet| gate.play_for(outlet, club.clone(), at(0)));
+    let mut script = granted(gate.admit(Request::play(Caller::server(), club.clone()), at(0)));
+    gate.set_closed("tv/club", &[Verb::Play]);
+    for grant in grants.iter_mut().chain([&mut script]) {
+        assert!(gate.review(grant, at(0)).is_err());
+    }
+
+    let fallback_gets_club = |gate: &Gate| {
+        let is_live = !gate
+            .play_for(outlets[1].clone(), club.clone(), at(0))
+            .is_withheld();
+        assert_eq!(
+            gate.replay_for(&lobby, club.clone(), at(0)).is_some(),
+            is_live
+        );
+        is_live
+    };
+    assert!(!fallback_gets_club(&gate));
+    gate.set_closed("tv", &[Verb::Play]);
+    assert!(fallback_gets_club(&gate));
+    gate.set_closed("tv/lobby", &[Verb::Play]);
+    assert!(!fallback_gets_club(&gate));
+}
