@@ -120,7 +120,7 @@ pub struct Allow {
     /// The slots that clients may increment or append to. An empty list allows all slots. `slots`, `step`, `keep` and `rate` also
     /// apply to a key or token that names the operation, but not to a client that may `write`.
     pub slots: Vec<String>,
-    /// The greatest amount of an increment, which must then be a whole number from 1.
+    /// The greatest amount of an increment, which must then be a whole number from 1. Without `step`, clients add 1 or -1.
     pub step: Option<u32>,
     /// The maximum length of the lists that clients append to, regardless of the length that a client asks for. The default is
     /// 4096. New items also push out older ones when the slot reaches 64 KiB.

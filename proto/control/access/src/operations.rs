@@ -137,8 +137,8 @@ impl Rights {
         }
     }
 
-    /// The terms with the highest rate among those that allow the operation. A token or key is unlimited only in objects for which
-    /// no rule limits the operation.
+    /// The terms with the highest rate among those that allow the operation. A token or key has the default limits in objects for
+    /// which no rule limits the operation.
     pub(crate) fn decide(&self, wanted: Wanted<'_>) -> Result<Allowed, String> {
         let Wanted { verb, object, .. } = wanted;
         let mut refusal = match self.token_fault {
@@ -155,7 +155,9 @@ impl Rights {
             .iter()
             .filter(|it| has_credential && applies(it));
         if has_credential && bounds.clone().next().is_none() {
-            return Ok(Allowed::default());
+            return OperationLimits::default()
+                .check(wanted)
+                .map(|()| Allowed::default());
         }
         for allowance in self.allowances.iter().filter(applies).chain(bounds) {
             let OperationLimits {
@@ -194,6 +196,11 @@ impl OperationLimits {
             (Some(by), Some(step)) if by.fract() != 0.0 || !(1.0..=step).contains(&by) => Err(
                 format!("The access rule allows only whole amounts from 1 to {step}."),
             ),
+            // A large amount would erase what others have counted.
+            (Some(by), None) if by.abs() > 1.0 || by.fract() != 0.0 => Err(
+                "This client may add only 1 or -1. An access rule with `step` allows more."
+                    .to_owned(),
+            ),
             _ => Ok(()),
         }
     }
@@ -213,6 +220,25 @@ mod tests {
             slot: Some(slot),
             by: Some(by),
         }
+    }
+
+    #[test]
+    fn without_a_step_a_visitor_adds_or_subtracts_one() {
+        let rule = Rule {
+            may: vec![Verb::Increment],
+            ..Rule::default()
+        };
+        let policy = Policy {
+            rules: vec![rule],
+            ..Policy::default()
+        };
+        let rights = Rights::of(&policy, "show", "a", &Client::at([192, 0, 2, 1].into()));
+        let is_allowed = |by| rights.decide(wanted(Verb::Increment, "likes", by)).is_ok();
+        let amounts = [1.0, -1.0, 0.5, -500.0, 1e300, f64::NAN];
+        assert_eq!(
+            amounts.map(is_allowed),
+            [true, true, false, false, false, false]
+        );
     }
 
     #[test]
@@ -301,7 +327,10 @@ mod tests {
         };
         assert_eq!(vote("room", 1.0), Some(Some(1)));
         assert_eq!((vote("room", 2.0), vote("room", -1000.0)), (None, None));
-        assert_eq!(vote("other", -1000.0), Some(None));
+        assert_eq!(
+            (vote("other", -1.0), vote("other", -1000.0)),
+            (Some(None), None)
+        );
     }
 
     #[test]
