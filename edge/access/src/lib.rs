@@ -16,6 +16,7 @@ pub mod offers;
 mod past;
 mod places;
 mod players;
+mod reviews;
 mod rooms;
 mod token_keys;
 mod tokens;
@@ -45,6 +46,7 @@ pub use self::grant::{Grant, Watch};
 pub use self::loading::AccessError;
 pub use self::past::Past;
 pub use self::places::Places;
+pub use self::reviews::Reviews;
 pub use self::rooms::{Introduction, Rooms};
 use self::tokens::Tokens;
 use edge_cluster::apps::Apps;
@@ -69,6 +71,7 @@ struct Inner {
     config: watch::Sender<Arc<Access>>,
     /// Changes when a grant may have ended, or a request that waits may be decided.
     changed: watch::Sender<()>,
+    reviewers: Mutex<Vec<tokio::sync::mpsc::UnboundedSender<reviews::Question>>>,
     /// Whether an origin with a majority has reported the issued keys.
     has_keys: watch::Sender<bool>,
     /// Whether the only origin cannot write the Raft log.
@@ -135,6 +138,7 @@ impl Gate {
             in_force: in_force.clone(),
             config,
             changed: watch::Sender::default(),
+            reviewers: Mutex::default(),
             has_keys: watch::Sender::default(),
             is_read_only: AtomicBool::new(false),
             began: Instant::now(),

@@ -47,6 +47,9 @@ use edge_transport::udp::{self, Claimant, Port};
 use edge_transport::{Accepted, Shared, WeakShared};
 use node::clock::sleep_until;
 
+/// How long a review of grants holds up media. Each grant may need the check of a signature.
+const REVIEW_TURN: Duration = Duration::from_millis(2);
+
 /// What all shards of an edge are given.
 #[derive(Clone)]
 pub struct Setup {
@@ -218,13 +221,18 @@ impl Shard {
 
     /// Reviews the grants of all clients whenever rules, keys or bans have changed.
     async fn follow_access(self: Rc<Self>) {
-        let mut changes = self.context.settings.gate.changes();
-        while changes.changed().await.is_ok() {
+        let mut reviews = self.context.settings.gate.reviews();
+        while reviews.next().await {
+            let mut began = Instant::now();
             for client in self.all() {
                 client.review_grants();
-                // Media goes on between two signatures.
-                tokio::task::yield_now().await;
+                if began.elapsed() >= REVIEW_TURN {
+                    tokio::task::yield_now().await;
+                    began = Instant::now();
+                }
             }
+            // HTTP responses review their grants in tasks of their own, which the same change has woken.
+            tokio::task::yield_now().await;
         }
     }
 

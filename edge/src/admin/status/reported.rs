@@ -100,6 +100,7 @@ impl Parts for Reported {
                         let _ = enforced.wait_for(|applied| *applied >= entry).await;
                         let settings = self.status.gate.leased_settings();
                         settings.until_reviewed(model::LogIndex(entry)).await;
+                        self.status.gate.until_reviewed().await;
                     };
                     answer.is_late = timeout(EFFECT_TIMEOUT, confirmed).await.is_err();
                 }
