@@ -65,6 +65,34 @@ fn a_publish_at_full_speed_is_recorded_whole() {
     until_complete(&api, "fast", &folder, (1, FAST_FRAMES));
 }
 
+#[test]
+fn a_publish_at_full_speed_waits_while_its_origin_is_down() {
+    let mut site = Cluster::plan(1, 1).origin_keys(SETTINGS).start();
+    let folder = site.origins[0].data().join("recordings");
+    let mut encoder = Manual::publish(site.public(0), &channel(&site.api(0), "fast"));
+    site.api(0)
+        .until("/streams/live/fast", |stream| stream["recording"] == true);
+    encoder.send(1, 0..600);
+    until("the recording has begun", SOON, || {
+        frames_below(&folder).len() >= 500
+    });
+    site.origins[0].process.kill();
+    until("the edge misses its origin", SOON, || {
+        site.edges[0]
+            .process
+            .stderr()
+            .contains("no origin is reachable")
+    });
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            encoder.send(1, 600..FAST_FRAMES);
+            encoder.finish();
+        });
+        site.origins[0].start_again();
+    });
+    until_complete(&site.api(0), "fast", &folder, (1, FAST_FRAMES));
+}
+
 /// More than a backlog and a replay keep.
 const FAST_FRAMES: u32 = 20_000;
 

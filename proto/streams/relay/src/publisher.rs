@@ -10,7 +10,8 @@
 //! Frames are numbered and kept in a bounded replay. When the link breaks or the origin fails, another
 //! origin continues the publish from the replay; publisher and viewers notice a pause at most. What is
 //! sent is bounded by the origin's credit. If the origin does not take it, the client is not read, and
-//! TCP slows the encoder. While no origin carries the publish the client is read on.
+//! TCP slows the encoder. While no origin carries the publish the client is read on, unless it is
+//! recorded and faster than real time.
 //!
 //! If the log has counted the edge as lost, it grants the name again under a new epoch. The edge cannot
 //! know which frames of the old epoch have arrived, so it *completes* that epoch first: it sends the

@@ -570,13 +570,16 @@ impl<U: Uplink> Feed<U> {
     // ----- state
 
     /// Whether more frames may be read. While no origin carries the publish they are: the replay keeps
-    /// the newest.
+    /// the newest. But a fast publisher would push frames out of the replay that its recording lacks.
     pub(super) const fn wants_frames(&self) -> bool {
+        if self.attached.is_none() {
+            return !(self.detached_since.is_some() && self.lead.is_fast());
+        }
         let unsent_frames = match self.cursor.next() {
             Some(next) => self.next.seq.saturating_sub(next.seq),
             None => 0,
         };
-        self.attached.is_none() || (self.unsent < UNSENT_MAX && unsent_frames < UNSENT_FRAMES_MAX)
+        self.unsent < UNSENT_MAX && unsent_frames < UNSENT_FRAMES_MAX
     }
 
     /// The newest epoch that the log has granted.

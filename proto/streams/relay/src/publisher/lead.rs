@@ -11,6 +11,9 @@ use crate::limits::RECORDED_TIME_MS;
 /// The least wall time between two marks, which bounds their number.
 const MARK_EVERY_MS: u64 = 1_000;
 
+/// A publisher with this lead sends a file. A relayed live stream may begin with a burst of 10 s.
+const FAST_MS: u64 = 15_000;
+
 #[derive(Debug, Default)]
 pub(super) struct Lead {
     /// The wall time and the media time of segment boundaries that were read within [`RECORDED_TIME_MS`].
@@ -19,6 +22,11 @@ pub(super) struct Lead {
 }
 
 impl Lead {
+    /// Whether the publisher is faster than real time, and so can wait.
+    pub(super) const fn is_fast(&self) -> bool {
+        self.lead_ms >= FAST_MS
+    }
+
     /// Takes a frame that was read at `now_ms`. Returns the lead in milliseconds.
     pub(super) fn note(&mut self, frame: &Frame, now_ms: u64) -> u64 {
         if media::is_boundary(frame) {
