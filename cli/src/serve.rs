@@ -123,7 +123,7 @@ fn restrict(data: &Path) {
             ORIGIN,
             TOKEN,
             SHOWN,
-            copies::IDENTITY,
+            origin::copies::IDENTITY,
             acme::FOLDER,
             "lost+found",
         ]

@@ -27,6 +27,7 @@ use hub::Hub;
 use origin_config::{Cluster, Config};
 use origin_operators::Operators;
 use origin_raft as raft;
+use origin_raft::copies;
 use origin_raft::log::{Disk, Folder, Log, Owner, Recovered};
 use origin_raft::{AddressBook, Discovery, Leadership, RaftHandle, RaftTask, Times};
 use origin_service::fms::{self, Port};
@@ -178,7 +179,14 @@ impl Origin {
             join: config.cluster.to_join().map_err(wrong)?,
             disk: Box::new(disk),
         };
+        // A folder that cannot be examined counts as a copy.
+        let is_copy =
+            crate::backup::has_log(&folder) && copies::is_copy(&folder, false).unwrap_or(true);
         let origin = Self::compose(config, parts)?;
+        origin.raft.set_copy(is_copy);
+        if !is_copy {
+            copies::note_original(&folder);
+        }
         // An origin that shares its process with an edge leaves this to the edge.
         node::budget::Budget::of_process(origin.config.limits.memory)
             .report(&origin.metrics, &origin.problems);

@@ -42,6 +42,6 @@ pub use flags::{Flags, main};
 pub use origin_apps::{StoredObject, check_application, stored_objects};
 pub use origin_config as config;
 pub use origin_config::{Config, limits};
-pub use origin_raft::log;
+pub use origin_raft::{copies, log};
 pub use origin_service::fms::Error as FmsAdminError;
 pub use script::{fso, is_script, main_script};

@@ -509,6 +509,14 @@ impl Driver {
             lead.leader = leader;
             lead.here = here;
         });
+        if here && self.raft.is_copy() {
+            tracing::warn!("the data folder is a copy, and may lack later changes");
+            let write = Some(settings::closure::after_restore(
+                self.member.ledger().applied(),
+            ));
+            let entry = ledger::tables::Entry { number: 0, write };
+            self.member.handle_proposal(&ledger::Command::Tables(entry));
+        }
         if !here {
             self.commits.follow();
             self.changes.fail("the lead was lost before it was decided");

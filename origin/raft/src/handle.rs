@@ -1,7 +1,7 @@
 //! The handle through which services reach this origin's member of the cluster.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use fabric::v1;
@@ -183,6 +183,7 @@ struct Inner {
     rivals: Rivals,
     rooms_wanted: Notify,
     spaces: Spaces,
+    is_copy: AtomicBool,
 }
 
 impl RaftHandle {
@@ -211,7 +212,17 @@ impl RaftHandle {
             rivals: Rivals::default(),
             rooms_wanted: Notify::new(),
             spaces: Spaces::default(),
+            is_copy: AtomicBool::new(false),
         }))
+    }
+
+    /// Whether the data folder is a [copy](crate::copies) that may lack later changes.
+    pub fn is_copy(&self) -> bool {
+        self.0.is_copy.load(Ordering::Relaxed)
+    }
+
+    pub fn set_copy(&self, is_copy: bool) {
+        self.0.is_copy.store(is_copy, Ordering::Relaxed);
     }
 
     pub fn enter(&self, stage: Stage) {

@@ -19,6 +19,7 @@
 
 mod changes;
 mod commits;
+pub mod copies;
 mod driver;
 mod expulsion;
 mod founding;

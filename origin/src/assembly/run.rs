@@ -108,6 +108,8 @@ impl Origin {
             lead.clone(),
         )));
         enabling.spawn(node::task::boxed(origin_raft::enable_rooms(raft.clone())));
+        let settle = origin_raft::copies::settle(raft.clone(), lead.clone(), config.folder());
+        enabling.spawn(node::task::boxed(settle));
         let recorder =
             Recorder::start(&config, &hub, &raft, &lead, &problems).map_err(RunError::Recorder)?;
         metrics::of_copies(&metrics, recorder.repair().clone());

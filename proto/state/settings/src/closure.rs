@@ -39,7 +39,7 @@ pub struct Review {
     keys: Vec<String>,
 }
 
-/// The write that closes restored data. `entry` is the entry that will have the write.
+/// The write that closes restored data. `entry` tells this restore from earlier ones.
 #[must_use]
 pub fn after_restore(entry: LogIndex) -> Write {
     Write::new(&format!("{RESTORED}{entry}"), LogIndex(0), Some(&Reason))
