@@ -225,6 +225,7 @@ impl Recordings {
             let mut client = Client::new(origin.with_own_connection());
             let query = RecordingQuery {
                 key: Some(key.into()),
+                spares_new_publish: true,
                 ..RecordingQuery::default()
             };
             boxed(async move { client.delete(query).await })

@@ -173,7 +173,11 @@ impl Recordings {
             .tables()
             .enabled()
             .ok_or_else(origin_raft::not_enabled)?;
-        let deletion = self.recorder.repair().edits.delete(key);
+        let deletion = self
+            .recorder
+            .repair()
+            .edits
+            .delete(key, origin_recorder::Reach::AllFrames);
         let segments = decided(2 * CHANGE_TIMEOUT, deletion).await?;
         tokio::join!(
             self.reports.until_leases_follow(),

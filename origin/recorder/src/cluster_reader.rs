@@ -104,19 +104,17 @@ impl ClusterReader {
         Some(row.ok()?.ok()??.catalog)
     }
 
-    /// The segment that the origin with this name is making of a stream, if that origin records the stream.
-    pub(super) async fn open_segment(
+    /// Whether the origin with this name records a stream.
+    pub(super) async fn is_recorded_by(
         &self,
         carrier: &str,
         key: &StreamKey,
-    ) -> Result<Option<Segment>, Status> {
+    ) -> Result<bool, Status> {
         let mut origins = self.origins();
         origins.retain(|origin| origin.name() == carrier);
-        let answers = Reader::new(origins)
-            .ask(key, &Wanted::STATE.with_open())
-            .await;
+        let answers = Reader::new(origins).ask(key, &Wanted::STATE).await;
         if answers.state.silent.is_empty() {
-            return Ok(answers.state.open);
+            return Ok(answers.state.is_recorded);
         }
         let why = format!("{carrier} carries the stream, and does not answer: try again");
         Err(Status::unavailable(why))

@@ -63,7 +63,7 @@ pub use self::catalog::stream_named;
 pub use self::cluster_reader::ClusterReader;
 use self::export::files::Files;
 use self::export::notices::{Notices, Sending};
-pub use self::repair::Repair;
+pub use self::repair::{Reach, Repair};
 pub use self::store::bucket::{Age, Bucket, Problem, Retries};
 pub use self::store::folder::{Folder, Listed, Wanted};
 use self::store::peers::Stores;
@@ -192,6 +192,7 @@ impl Recorder {
             notes: notes.downgrade(),
             registry: Mutex::default(),
             fallbacks: Mutex::default(),
+            held: Mutex::default(),
             unwritten: Mutex::default(),
             ready: Mutex::default(),
             tails: Mutex::default(),

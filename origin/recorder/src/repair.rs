@@ -37,6 +37,7 @@ use self::context::Context;
 pub(super) use self::context::Setup;
 use self::digests::Digests;
 use self::edits::Edits;
+pub use self::edits::Reach;
 use self::losses::LossRows;
 use self::passes::Passes;
 use self::removal::Removal;

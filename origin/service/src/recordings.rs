@@ -27,7 +27,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use hub::Hub;
 use origin_config::limits::{SEGMENTS_READ, file_calls};
 use origin_raft::RaftHandle;
-use origin_recorder::{Recorder, from_wire};
+use origin_recorder::{Reach, Recorder, from_wire};
 
 /// The recordings of this origin.
 #[derive(Clone)]
@@ -317,8 +317,14 @@ impl Recordings for Service {
         &self,
         request: Request<RecordingQuery>,
     ) -> Result<Response<RecordingDeleted>, Status> {
-        let key = key(request.into_inner().key)?;
-        let segments = self.recorder.repair().edits.delete(&key).await?;
+        let query = request.into_inner();
+        let reach = if query.spares_new_publish {
+            Reach::SparesNewPublish
+        } else {
+            Reach::AllFrames
+        };
+        let key = key(query.key)?;
+        let segments = self.recorder.repair().edits.delete(&key, reach).await?;
         Ok(Response::new(RecordingDeleted { segments }))
     }
 

@@ -4,9 +4,12 @@ use std::fs;
 use std::net::TcpListener;
 use std::time::Duration;
 
+use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::numbered::{self, SHORT, frames_of, has_frames};
 use selvage_cluster_tests::lab::raw::Raw;
-use selvage_cluster_tests::lab::{SOON, Server, http, ports, stays, until, until_ok};
+use selvage_cluster_tests::lab::{
+    Cluster, PLAYER, SOON, Server, http, ports, stays, until, until_ok,
+};
 
 use super::server::copy;
 
@@ -170,4 +173,92 @@ fn a_backup_shows_no_secret_and_the_printed_token_restores_it() {
     let server = plan.start();
     assert_eq!(server.api.token, token);
     assert!(server.api.must("GET /channels/main")["camera"].is_object());
+}
+
+#[test]
+fn a_cluster_of_copied_folders_is_closed_but_one_moved_folder_closes_nothing() {
+    let mut site = Cluster::plan(3, 1).start();
+    (site.api(0)).must(r#"POST /channels {"name":"main"}"#);
+    let scratch = tempfile::tempdir().unwrap();
+    for (moved, is_closed) in [(0..1, false), (0..3, true)] {
+        for origin in &mut site.origins[moved.clone()] {
+            origin.process.kill();
+        }
+        for origin in &site.origins[moved.clone()] {
+            let aside = scratch.path().join("folder");
+            copy(&origin.data(), &aside);
+            origin.lose_data();
+            copy(&aside, &origin.data());
+            fs::remove_dir_all(aside).unwrap();
+        }
+        until("the other origins have a leader", PLAYER, || {
+            is_closed
+                || site
+                    .origin_api(1)
+                    .ask(r#"POST /channels/main {"title":"A"}"#)
+                    .0
+                    == 200
+        });
+        site.origins[moved].iter_mut().for_each(Node::start_again);
+        until("all origins are ready", PLAYER, || {
+            site.origins.iter().all(Node::is_ready)
+        });
+        let review = site
+            .origin_api(0)
+            .until("/opening", |review| review["restored"].is_boolean());
+        assert_eq!(review["restored"], is_closed);
+    }
+}
+
+#[test]
+fn a_new_cluster_is_closed_if_any_origin_has_the_recordings_of_a_lost_one() {
+    let mut site = Cluster::plan(3, 1).start();
+    let created = (site.api(0)).must(r#"POST /channels {"name":"main","record":true}"#);
+    numbered::record(site.public(0), created["key"].as_str().unwrap(), "live", 1);
+    site.api(0).until_publishes("live/main", 1);
+    let scratch = tempfile::tempdir().unwrap();
+    site.origins
+        .iter_mut()
+        .for_each(|origin| origin.process.kill());
+    let folder = |origin: &Node| origin.data().join("recordings");
+    let has_frames = |origin: &Node| !numbered::frames_below(&folder(origin)).is_empty();
+    let survivor = folder(
+        site.origins
+            .iter()
+            .rfind(|origin| has_frames(origin))
+            .unwrap(),
+    );
+    copy(&survivor, &scratch.path().join("recordings"));
+    site.origins.iter().for_each(Node::lose_data);
+    fs::create_dir_all(survivor.parent().unwrap()).unwrap();
+    copy(&scratch.path().join("recordings"), &survivor);
+    site.origins.iter_mut().for_each(Node::start_again);
+    until("all origins are ready", PLAYER, || {
+        site.origins.iter().all(Node::is_ready)
+    });
+    (site.origin_api(0)).until("/opening", |review| review["restored"] == true);
+}
+
+#[test]
+fn a_broadcast_that_was_on_air_at_the_backup_is_over_after_the_restore() {
+    let server = Server::with_config("jobs.ffmpeg = '/missing/ffmpeg'");
+    let key = server.printed("Stream key").unwrap();
+    server.api.must("POST /channels/main/fallback {}");
+    let _encoder = numbered::Encoder::start(server.rtmp, &key, "live", 1);
+    let latest = "/broadcasts/latest?stream=live/main";
+    server.api.until(latest, |row| row["state"] == "on_air");
+    server.tell("backup all.tar");
+    let plan = server.stop().data("restored");
+    plan.run("restore all.tar --data restored").well("restore");
+    let server = plan.start();
+    server.tell("key new club --may play --on live/main");
+    assert!(server.tell("open --yes").contains("viewers with a key"));
+    stays(
+        "nobody waits for the encoder",
+        Duration::from_secs(4),
+        || {
+            let shown = server.api.must("GET /channels/main");
+            shown["live"] == false && !shown["problems"].to_string().contains("publisher_lost")
+        },
+    );
 }

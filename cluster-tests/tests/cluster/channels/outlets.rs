@@ -236,3 +236,64 @@ fn a_recording_that_is_stopped_during_a_fallback_stays_stopped_for_the_show() {
         numbered::frames_of(1, 30)
     );
 }
+
+#[test]
+fn deleting_a_recording_on_air_leaves_no_frame_that_was_sent_before() {
+    let server = Server::with_config("access.trust_loopback = true");
+    let encoder = Encoder::start(server.rtmp, "main", "live", 1);
+    // The first deletion finds no stored segment.
+    for frames in [RATE + 3, 8 * RATE] {
+        encoder.go_on(frames);
+        let sent = encoder.confirm().unwrap();
+        server.api.must("DELETE /recordings/live/main");
+        let resumed = encoder.count();
+        let first = until_costly("the new recording", PLAYER, || {
+            numbered::recorded(server.rtmp, "main")
+                .ok()?
+                .into_iter()
+                .min()
+        });
+        let expected = sent..=resumed + 2 * RATE;
+        assert!(expected.contains(&first.number), "{first:?} {expected:?}");
+    }
+}
+
+#[test]
+fn an_origin_that_has_missed_a_stop_records_nothing_when_the_stream_returns() {
+    let mut site = Cluster::plan(3, 1).start();
+    let created = (site.api(0)).must(r#"POST /channels {"name":"main","record":true}"#);
+    let encoder = Encoder::start(site.public(0), created["key"].as_str().unwrap(), "live", 1);
+    let stream = (site.api(0)).until("/streams/live/main", |stream| stream["recording"] == true);
+    let carrier = stream["origin"].as_str().unwrap();
+    let hung: usize = carrier.strip_prefix("origin-").unwrap().parse().unwrap();
+    let api = site.origin_api((hung + 1) % 3);
+    site.origins[hung].process.freeze();
+    until("the recording is stopped", PLAYER, || {
+        api.ask("POST /broadcasts/latest/stop-recording?stream=live/main")
+            .0
+            == 200
+    });
+    let stopped = encoder.count();
+    site.origins[hung].process.thaw();
+    let stream = api.until("/streams/live/main", |stream| stream["origin"].is_string());
+    if stream["origin"] != carrier {
+        let other = stream["origin"]
+            .as_str()
+            .unwrap()
+            .strip_prefix("origin-")
+            .unwrap();
+        until("the origin is back", PLAYER, || {
+            site.origins[hung].is_ready()
+        });
+        site.origins[other.parse::<usize>().unwrap()].process.kill();
+    }
+    encoder.go_on(8 * RATE);
+    encoder.finish();
+    for origin in &site.origins {
+        let last = numbered::frames_below(&origin.data().join("recordings")).pop_last();
+        assert!(
+            last.is_none_or(|frame| frame.number <= stopped),
+            "{last:?} after {stopped}"
+        );
+    }
+}

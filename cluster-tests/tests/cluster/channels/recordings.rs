@@ -1,5 +1,6 @@
 //! A channel's earlier broadcasts are not lost by accident.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
@@ -91,4 +92,36 @@ fn a_shorter_time_is_confirmed_and_moves_the_older_broadcasts_to_the_trash() {
             files.is_ok_and(|mut it| it.next().is_some())
         })
     });
+}
+
+#[test]
+fn the_time_of_a_new_channel_does_not_remove_what_a_deleted_channel_has_recorded() {
+    let folder = tempfile::tempdir().unwrap();
+    let config =
+        "record.folder = 'recordings'\nrecord.keep_trash = '1s'\nrecord.keep_free = '1MiB'";
+    let server = start(folder.path(), config);
+    let (api, stored) = (&server.api, folder.path().join("recordings"));
+    let sessions = || {
+        let frames = numbered::frames_below(&stored).into_iter();
+        BTreeSet::from_iter(frames.map(|frame| frame.session))
+    };
+    api.must(r#"POST /channels {"name":"choir"}"#);
+    record(&server, "choir", 1, &[1]);
+    let began = api.until_recorded("live/choir", 1)[0]["began"].take();
+    until(
+        "the wall clock has passed the recording's end",
+        PLAYER,
+        || {
+            let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+            now > began.as_u64().unwrap() + 4
+        },
+    );
+    api.must("DELETE /channels/choir");
+    api.must(r#"POST /channels {"name":"choir"}"#);
+    record(&server, "choir", 2, &[2]);
+    api.must(r#"POST /channels/choir {"keep_seconds":1}"#);
+    until("the new broadcast expires", PLAYER, || {
+        !sessions().contains(&2)
+    });
+    assert_eq!(sessions(), BTreeSet::from([1]));
 }

@@ -3,6 +3,7 @@
 use api::Error;
 use api::live::check_confirmed;
 use model::StreamKey;
+use origin_recorder::Reach;
 use parking_lot::Mutex;
 use settings::channel::{Channel, ChannelName};
 use settings::request::{self, Change, Changed};
@@ -45,7 +46,9 @@ impl Channels {
         let repair = self.recorder.repair();
         decided(
             2 * CHANGE_TIMEOUT,
-            repair.edits.delete_with(&stream, &delete_channel),
+            repair
+                .edits
+                .delete_with(&stream, Reach::AllFrames, &delete_channel),
         )
         .await?;
         let stored = self

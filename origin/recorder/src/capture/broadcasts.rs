@@ -297,7 +297,10 @@ impl Broadcasts {
 
     /// See [`recording::Writer::set_border`].
     pub(crate) fn border(&self, key: &StreamKey, epoch: Epoch) -> u64 {
-        broadcast::newest(&self.raft.tables(), key).map_or(0, |it| it.first_frame_in(epoch))
+        let tables = self.raft.tables();
+        let began = broadcast::newest(&tables, key).map_or(0, |row| row.first_frame_in(epoch));
+        let opened = past::floor(&tables, key).first;
+        began.max(opened.filter(|at| at.epoch == epoch).map_or(0, |at| at.seq))
     }
 
     /// A new segment with its label.

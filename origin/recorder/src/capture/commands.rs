@@ -69,6 +69,24 @@ impl Recorder {
         }
     }
 
+    /// A running publish moves to this origin, which may have missed a stop of its recording. So nothing more is read until this
+    /// origin is up to date, or has found no majority.
+    pub fn hold(&self, hub: &Arc<Hub>, key: &StreamKey) {
+        *self.shared.held.lock().entry(key.clone()).or_default() += 1;
+        let (recorder, hub, key) = (self.clone(), hub.clone(), key.clone());
+        node::task::spawn(async move {
+            recorder.shared.orders.catch_up().await;
+            recorder.follow_order(&hub, &key);
+            let mut held = recorder.shared.held.lock();
+            match held.get_mut(&key) {
+                Some(count @ 2..) => *count -= 1,
+                Some(_) | None => drop(held.remove(&key)),
+            }
+            drop(held);
+            recorder.shared.wake_reader();
+        });
+    }
+
     /// Whether an operator has stopped the recording of this publish's broadcast.
     pub fn is_stopped(&self, key: &StreamKey, epoch: Epoch) -> bool {
         self.broadcasts().is_stopped(key, epoch)
@@ -165,6 +183,7 @@ impl Recorder {
                         self.follow_order(hub, &key);
                     }
                     let broadcast = path.key::<Broadcast>().map(settings::broadcast::stream_of);
+                    let broadcast = broadcast.or(path.key::<settings::past::Opening>());
                     if let Some(key) = broadcast.and_then(stream_named) {
                         self.follow_broadcast(hub, &key);
                     }

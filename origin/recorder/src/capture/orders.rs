@@ -82,6 +82,11 @@ impl Orders {
         settings::rendition::source(&self.raft.tables(), key).is_some()
     }
 
+    /// Waits until this origin knows all commands and stops, or has found no majority.
+    pub(crate) async fn catch_up(&self) {
+        let _lacks_majority = self.raft.barrier().await;
+    }
+
     /// Stores commands that are newer than the known ones.
     pub(crate) async fn merge(&self, commands: &[(StreamKey, Command)]) -> Result<(), Status> {
         let merge = |draft: &mut settings::Draft<'_>| {

@@ -164,9 +164,13 @@ impl Reader {
         let mut is_over = false;
         while turn == Turn::More {
             // The frames of a fast publisher may never run out.
-            if !self.storing.has_room() && !self.shared.is_over() {
+            let must_wait = !self.storing.has_room() || self.shared.is_held(recorded.stream.key());
+            if must_wait && !self.shared.is_over() {
                 self.shared.ready.lock().ids.push(id);
                 return false;
+            }
+            if self.shared.drops_unread(recorded.stream.key(), id) {
+                break;
             }
             let mut heard = Heard::default();
             turn = self.hub.read(&recorded.stream, by, QUANTUM, &mut heard);

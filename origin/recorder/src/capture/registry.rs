@@ -49,6 +49,8 @@ pub(crate) struct Shared {
     pub(crate) registry: Mutex<BTreeMap<StreamKey, Entry>>,
     /// The publishes that are fallbacks.
     pub(crate) fallbacks: Mutex<BTreeMap<StreamKey, Epoch>>,
+    /// The streams that are not read until a read barrier is over, each with the number of such barriers. Locked after the registry.
+    pub(crate) held: Mutex<BTreeMap<StreamKey, usize>>,
     /// How many complete segments of a stream are being written, and cannot be listed yet. Locked last.
     pub(crate) unwritten: Mutex<BTreeMap<StreamKey, usize>>,
     pub(crate) ready: Mutex<Ready>,
@@ -66,6 +68,8 @@ pub(crate) struct Entry {
     pub(crate) id: SubscriptionNumber,
     /// It is recorded no longer, and the thread has yet to end it.
     pub(crate) is_stopped: bool,
+    /// The stop came while the stream was [held](Recorder::hold), so the unread frames may be from after the stop.
+    pub(crate) drops_unread: bool,
     /// When an edge asked last for what there is of the newest segment, and that, a few times.
     pub(crate) followed_at: Option<Instant>,
     pub(crate) newest: VecDeque<Finished>,
@@ -151,6 +155,7 @@ impl Recorder {
         let entry = Entry {
             id,
             is_stopped: false,
+            drops_unread: false,
             followed_at: None,
             newest: VecDeque::new(),
             modes: BTreeMap::from([(epoch, mode)]),
@@ -300,6 +305,7 @@ impl Shared {
         let mut registry = self.registry.lock();
         if let Some(entry) = registry.get_mut(key) {
             entry.is_stopped = true;
+            entry.drops_unread |= self.is_held(key);
             hub.links().notify_recorded(entry.by, State::Off);
             self.ready.lock().ids.push(entry.id);
             self.wake_reader();
@@ -319,6 +325,17 @@ impl Shared {
         }
         hub.unsubscribe(stream, by);
         true
+    }
+
+    /// See [`Recorder::hold`].
+    pub(crate) fn is_held(&self, key: &StreamKey) -> bool {
+        self.held.lock().contains_key(key)
+    }
+
+    /// See [`Entry::drops_unread`].
+    pub(crate) fn drops_unread(&self, key: &StreamKey, id: SubscriptionNumber) -> bool {
+        let registry = self.registry.lock();
+        (registry.get(key)).is_some_and(|entry| entry.id == id && entry.drops_unread)
     }
 
     /// Whether an operator has stopped this recording.

@@ -1,6 +1,7 @@
 //! What operators change in a recording: deletions, imports, and accepted losses.
 
 mod broadcast;
+mod running;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,11 +14,11 @@ use settings::{Draft, Refusal};
 use tonic::Status;
 use tracing::info;
 
+pub use self::running::Reach;
 use super::context::Context;
 use super::losses::LossRows;
 use super::passes::Passes;
 use super::scan::Scans;
-use crate::ClusterReader;
 use crate::catalog::{self, Row};
 use origin_raft::not_enabled;
 
@@ -34,14 +35,15 @@ pub struct Edits {
 
 impl Edits {
     /// Deletes a recording in the catalog, and then in the stores that answer. Returns how many segments it had.
-    pub async fn delete(&self, key: &StreamKey) -> Result<u64, Status> {
-        self.delete_with(key, &|_| Ok(())).await
+    pub async fn delete(&self, key: &StreamKey, reach: Reach) -> Result<u64, Status> {
+        self.delete_with(key, reach, &|_| Ok(())).await
     }
 
     /// Like [`Self::delete`]. The same entry of the Raft log also has what `more` drafts.
     pub async fn delete_with(
         &self,
         key: &StreamKey,
+        reach: Reach,
         more: &(dyn Fn(&mut Draft<'_>) -> Result<(), Refusal> + Sync),
     ) -> Result<u64, Status> {
         let setup = &self.context.setup;
@@ -79,18 +81,7 @@ impl Edits {
                 .claim_uploaded(key, &row.catalog, gathered)
                 .await?;
         }
-        // Only that origin knows where the new recording begins.
-        let open = match catalog::read(&setup.raft, key)
-            .await?
-            .and_then(|row| row.carrier)
-        {
-            Some(carrier) => {
-                ClusterReader::new(setup.raft.clone())
-                    .open_segment(carrier.as_str(), key)
-                    .await?
-            }
-            None => None,
-        };
+        let kept = running::first_kept(&setup.raft, key, reach).await?;
         let mut segments = 0;
         let delete = &mut |row: &mut Row, draft: &mut Draft<'_>| {
             // Media that is missing must not be played when it returns.
@@ -100,12 +91,12 @@ impl Edits {
             draft.put::<Expired>(&key.to_string(), None);
             let outline = gathered.as_ref().map(Listing::outline).unwrap_or_default();
             let found = outline.timeline(&row.catalog).segments();
-            segments = found.max(is_listed.into());
+            segments = found.max((is_listed || kept.is_some_and(|kept| kept.is_recorded)).into());
             if segments > 0 || !is_all {
-                let open = open.filter(|open| Some(open.epoch) == row.live);
-                let open = open.map_or(0..0, |open| open.first..open.next);
+                let kept = kept.filter(|kept| Some(kept.from.epoch) == row.live);
+                let kept = kept.map_or(0, |kept| kept.from.seq);
                 row.catalog.adopt(stored(), false);
-                row.catalog.delete(row.live, open, node::clock::now_ms());
+                row.catalog.delete(row.live, kept, node::clock::now_ms());
             }
             settings::broadcast::note_erased(draft, key, row.live, node::clock::now_ms());
             more(draft).map_err(origin_raft::settings::refused)

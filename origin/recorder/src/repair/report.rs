@@ -74,6 +74,7 @@ impl Report {
             unverified: health.unverified,
             lost: health.lost,
             now_ms: health.now_ms,
+            has_inherited: self.context.setup.folder.has_inherited(),
         }
     }
 

@@ -10,8 +10,7 @@ use recording::manifest::Held;
 use recording::repair::expiry::{self, Answer, Expiry, Step, Stream};
 use recording::repair::schedule::sweep::Depth;
 use recording::repair::{Fault, Schedule};
-use recording::sessions::Decisions;
-use recording::{Day, Segment};
+use recording::{Day, Segment, retention};
 use settings::channel::Channel;
 use tonic::Status;
 use tracing::info;
@@ -44,14 +43,15 @@ impl Retention {
         let setup = &self.context.setup;
         loop {
             self.context.next(Schedule::poll_retention).await;
+            let trusted_now = self.context.time_of_cluster().await;
             let round = Expiry::new(expiry::Setup {
-                trusted_now: self.context.time_of_cluster().await,
+                trusted_now,
                 has_ages: self.has_ages(),
                 max_size: setup.settings.max_size,
                 keep_trash: setup.settings.keep_trash,
             });
             let began = Instant::now();
-            let failed = self.retain(round).await.err();
+            let failed = self.retain(round, trusted_now).await.err();
             let failed = failed.filter(|why| fault(why) == Fault::Folder);
             let cause =
                 |why: Status| format!("Old recordings cannot be removed: {}.", why.message());
@@ -62,13 +62,13 @@ impl Retention {
     }
 
     /// Returns the last error.
-    async fn retain(&self, mut round: Expiry) -> Result<(), Status> {
+    async fn retain(&self, mut round: Expiry, trusted_now: Option<u64>) -> Result<(), Status> {
         if !self.context.setup.folder.may_delete() {
             return Ok(());
         }
         let (mut removed, mut result) = (0, Ok(()));
         while let Some(step) = round.poll_step() {
-            match self.retention_step(step, &mut removed).await {
+            match self.retention_step(step, trusted_now, &mut removed).await {
                 Ok(answer) => round.handle_answer(answer),
                 Err(why) if round.handle_failure(fault(&why)) => result = Err(why),
                 Err(_) => {}
@@ -80,7 +80,12 @@ impl Retention {
         result
     }
 
-    async fn retention_step(&self, step: Step, removed: &mut u64) -> Result<Answer, Status> {
+    async fn retention_step(
+        &self,
+        step: Step,
+        trusted_now: Option<u64>,
+        removed: &mut u64,
+    ) -> Result<Answer, Status> {
         match step {
             Step::Barrier => self.context.setup.raft.barrier().await?,
             Step::ReadStreams => {
@@ -96,11 +101,18 @@ impl Retention {
                 return Ok(Answer::Streams(streams.collect()));
             }
             Step::Survey(key) => {
-                let decisions =
-                    settings::broadcast::decisions(&self.context.setup.raft.tables(), &key);
+                let setup = &self.context.setup;
+                let tables = setup.raft.tables();
+                let decisions = settings::broadcast::decisions(&tables, &key);
+                let configured = retention::millis(setup.rules.of(&key).max_age);
+                let expired_ms = retention::expired_before(trusted_now, configured);
+                let inherited = settings::inheritance::spared(&tables, &key, expired_ms);
+                let stays = move |segment: &Segment| {
+                    decisions.is_orphan(segment) || inherited.contains(&segment.wall_ms)
+                };
                 let held = self
                     .context
-                    .with_folder(move |it| oldest(it, &key, &decisions));
+                    .with_folder(move |folder| oldest(folder, &key, stays));
                 return held.await.map(Answer::Survey);
             }
             Step::Redate(key, segments) => {
@@ -149,11 +161,14 @@ fn by_age(folder: &Folder, key: &StreamKey) -> io::Result<Vec<(Day, Summary)>> {
 }
 
 /// The segments that may expire: all of a short recording, and the oldest ones of a long one.
-fn oldest(folder: &Folder, key: &StreamKey, decisions: &Decisions) -> io::Result<Vec<Held>> {
+fn oldest(
+    folder: &Folder,
+    key: &StreamKey,
+    stays: impl Fn(&Segment) -> bool,
+) -> io::Result<Vec<Held>> {
     let mut held = Vec::new();
     if folder.is_long(key) {
-        let may_expire =
-            |it: &Summary| !it.outline.segments.iter().all(|it| decisions.is_orphan(it));
+        let may_expire = |it: &Summary| !it.outline.segments.iter().all(&stays);
         let days = by_age(folder, key)?
             .into_iter()
             .filter(|it| may_expire(&it.1));
@@ -163,6 +178,6 @@ fn oldest(folder: &Folder, key: &StreamKey, decisions: &Decisions) -> io::Result
     } else {
         held = folder.recall(key, &(0..u64::MAX))?;
     }
-    held.retain(|it| !decisions.is_orphan(&it.segment));
+    held.retain(|held| !stays(&held.segment));
     Ok(held)
 }

@@ -62,8 +62,9 @@ impl Context {
         let is_new = raft.tables().get::<Started>("").row.is_none();
         let inherits = is_new && {
             self.learn_log().await?;
-            let found = self.with_folder(|folder| Ok(folder.has_other_marker()));
-            found.await?
+            let peers = self.setup.stores.poll().await.unwrap_or_default();
+            let mut answers = peers.iter().filter_map(|peer| peer.health);
+            self.setup.folder.has_inherited() || answers.any(|health| health.has_inherited)
         };
         catalog::note_start(raft, inherits).await
     }

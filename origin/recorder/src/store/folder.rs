@@ -51,6 +51,8 @@ struct Shared {
     manifests: Manifests,
     indexes: Indexes,
     marker: Mutex<Marker>,
+    /// The markers that the folder had when it was opened.
+    earlier_markers: Vec<std::ffi::OsString>,
     hold: Hold,
 }
 
@@ -118,6 +120,7 @@ impl Folder {
     /// The folder at this path, which is created with the first recording.
     pub fn new(root: PathBuf, settings: Record) -> Self {
         Self(Arc::new(Shared {
+            earlier_markers: markers::names(&root),
             root,
             quota: Mutex::new(Quota::new(settings.max_size)),
             settings,
@@ -475,6 +478,24 @@ mod tests {
             bytes: 3_000,
             mode: RecordMode::Append,
         }
+    }
+
+    #[test]
+    fn a_segment_that_was_removed_after_the_listing_has_no_evidence() {
+        let temporary = tempfile::tempdir().unwrap();
+        let folder = Folder::new(temporary.path().to_owned(), Record::default());
+        let (key, listed) = (key("live/a"), vec![segment(0), segment(1)]);
+        for segment in &listed {
+            folder
+                .put(&key, segment, &[vec![0; 3_000].into()], None)
+                .unwrap();
+        }
+        folder.remove(&key, &listed[..1]).unwrap();
+        let evidence = folder.evidence(&key, listed).unwrap();
+        assert_eq!(
+            Vec::from_iter(evidence.iter().map(|found| found.0)),
+            [segment(1)]
+        );
     }
 
     #[test]

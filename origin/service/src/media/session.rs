@@ -239,6 +239,9 @@ impl Session {
                 let publish = (stream.key(), epoch, Epoch(publish.began));
                 self.recorder
                     .begin_publish(&self.hub, publish, by, record, is_fallback);
+                if next > 0 && self.recorder.records(stream.key()) {
+                    self.recorder.hold(&self.hub, stream.key());
+                }
                 if counts {
                     self.recorder.broadcasts().note_counting(stream.key(), by);
                 }

@@ -162,7 +162,7 @@ pub fn audience(tables: &Tables, stream: &StreamKey) -> Audience {
 }
 
 /// The channels whose broadcast has lost its encoder before `started_ms` and is still open, each with the time of that loss.
-/// A server that has started then knows of these outages in no other way.
+/// A server that has started then knows of these outages in no other way. A restore ends every broadcast.
 pub fn interrupted(
     tables: &Tables,
     started_ms: u64,
@@ -171,9 +171,14 @@ pub fn interrupted(
     let channels = tables
         .keys::<Channel>("")
         .flat_map(str::parse::<ChannelName>);
+    let started = tables.get::<Started>("").row;
+    // The row of a restored log has the former name for a moment, but that log is closed then.
+    let log = started
+        .filter(|_| !crate::closure::is_restored(tables))
+        .map(|row| row.log);
     channels.filter_map(move |name| {
         let row = newest(tables, &name.stream())?;
-        let is_open = row.presence != Presence::Left && row.ending(row.log, now_ms).is_none();
+        let is_open = row.presence != Presence::Left && row.ending(log?, now_ms).is_none();
         (is_open && row.aired_ms < started_ms).then_some((name, row.aired_ms))
     })
 }
@@ -233,6 +238,23 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
     let tables = draft.peek();
     let version = |row| tables.get::<Broadcast>(&key(stream, row)).version;
     let mut rows = broadcast::observe(before.as_ref().map(|row| (row, version(row))), seen, &terms);
+    let opening = past::floor(tables, stream).opening;
+    let is_new = |row: &Broadcast| {
+        let is_stored = |stored: &Broadcast| stored.log == row.log && stored.has_epoch(seen.epoch);
+        row.first_epoch() == seen.epoch && !before.as_ref().is_some_and(is_stored)
+    };
+    // An origin that hangs reports a rehearsal only after its end.
+    if let Some(first) = rows
+        .last_mut()
+        .filter(|row| seen.epoch < opening && is_new(row))
+    {
+        if !is_counted {
+            return;
+        }
+        first.close_unseen_beginning();
+        let rest = broadcast::observe(Some((first, LogIndex(opening.0))), seen, &terms);
+        rows.extend(rest);
+    }
     for row in rows.iter_mut().filter(|row| row.has_epoch(seen.epoch)) {
         let listed = tables.get::<Recording>(&stream.to_string()).row;
         row.choose_id(before.as_ref(), &listed.unwrap_or_default());
@@ -360,9 +382,6 @@ pub(crate) fn hide_renditions(
 pub fn note_erased(draft: &mut Draft<'_>, stream: &StreamKey, live: Option<Epoch>, now_ms: u64) {
     erasure::note(draft, stream);
     let row = newest(draft.peek(), stream);
-    if (row.as_ref()).is_some_and(|row| row.presence == Presence::OnAir) {
-        past::close(draft, stream);
-    }
     if let Some(row) = row.filter(|it| live.is_none() || it.presence == Presence::Left) {
         change(draft, stream, &row, |it| it.close(Ending::Edited, now_ms));
     }

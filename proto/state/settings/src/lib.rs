@@ -9,6 +9,7 @@
 //! | [`channel`] | a channel, with its stream key, its recording command and its rules for jobs; [`request`] changes it |
 //! | [`broadcast`] | the broadcasts of channels and recorded streams |
 //! | [`erasure`] | the deletions of whole recordings |
+//! | [`inheritance`] | the recordings that deleted channels have left |
 //! | [`stage`] | a channel's rehearsal, and "starting soon" |
 //! | [`past`] | where the open frames of a live stream begin |
 //! | [`chat`] | the broadcast that has a channel's open chat |
@@ -39,6 +40,7 @@ pub mod durable;
 pub mod erasure;
 pub mod follow;
 pub mod guard;
+pub mod inheritance;
 mod issued;
 pub mod key;
 pub mod lease;

@@ -17,7 +17,7 @@ use crate::channel::Channel;
 use crate::rendition;
 
 /// The row of a stream. It is `None` until step 2, and its version is the opening until then.
-pub(crate) struct Opening(Option<(Epoch, Position)>);
+pub struct Opening(Option<(Epoch, Position)>);
 
 impl Schema for Opening {
     const TABLE: &'static str = "openings";
@@ -68,7 +68,7 @@ pub fn may_open(tables: &Tables, stream: &StreamKey) -> bool {
 }
 
 /// Closes all frames that a stream and its renditions have had so far.
-pub(crate) fn close(draft: &mut Draft<'_>, stream: &StreamKey) {
+pub fn close(draft: &mut Draft<'_>, stream: &StreamKey) {
     let channel = ChannelName::of(stream).zip(Channel::of(draft.peek(), stream));
     let published = (channel.iter()).flat_map(|(name, row)| rendition::streams(name, row));
     for stream in published.chain([stream.clone()]) {

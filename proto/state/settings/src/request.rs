@@ -9,7 +9,7 @@ use crate::channel::{CHANNELS_MAX, Changes, Channel, Settings, unknown};
 use crate::key::{self, Key, Named, PUBLISH, SecretHash};
 use crate::link::{self, Link};
 use crate::poster::{Poster, Slot};
-use crate::{Refusal, broadcast, chat, past, record, rendition, rule, stage};
+use crate::{Refusal, broadcast, chat, inheritance, past, record, rendition, rule, stage};
 
 /// A request that changes one channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -301,6 +301,7 @@ impl Edit<'_, '_> {
         if !with_recording {
             broadcast::hide_all(self.draft, &stream, Visibility::Public, self.now_ms);
         }
+        inheritance::note(self.draft, &stream, !with_recording, self.now_ms);
         broadcast::hide_renditions(self.draft, self.name, &row, self.now_ms);
         chat::erase(self.draft, self.name, None);
         self.draft.remove::<Channel>(self.name.as_str());

@@ -225,6 +225,12 @@ impl Broadcast {
             .get_or_insert(if has_expired { Ending::OffAir } else { why });
     }
 
+    /// The broadcast's publish began before the channel was opened, and no row says for whom. The rest of the publish is another broadcast.
+    pub const fn close_unseen_beginning(&mut self) {
+        (self.is_hidden, self.is_private) = (true, true);
+        self.ending = Some(Ending::Switched);
+    }
+
     /// Applies an operator's change. A broadcast whose encoder was lost stays open when it is hidden, so that the rest is hidden, too.
     pub fn edit(&mut self, edit: &Edit, log: u64, now_ms: u64) {
         if let Some(title) = &edit.title {

@@ -47,7 +47,9 @@ pub fn pause(usual: Duration, keep_trash: Duration) -> Duration {
     }
 }
 
-pub(crate) fn millis(time: Duration) -> u64 {
+/// A duration in milliseconds.
+#[must_use]
+pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 

@@ -41,7 +41,7 @@ pub struct Writer {
     messages: Option<Messages>,
     /// All frames of the publish have come, and none has begun a segment.
     is_at_start: bool,
-    /// The first frame of the newest broadcast that has begun within the publish, or 0.
+    /// See [`Self::set_border`]; 0 if the publish has none.
     border: u64,
 }
 
@@ -92,8 +92,8 @@ impl Writer {
         }
     }
 
-    /// Another broadcast has begun with this frame. A segment with frames of both is as closed as either, so that segment ends at
-    /// the next segment of HLS.
+    /// The frames before this one belong to another broadcast, or are deleted. A segment with frames from both sides is as closed
+    /// as either side, so that segment ends at the next segment of HLS.
     pub const fn set_border(&mut self, first_frame: u64) {
         self.border = first_frame;
     }

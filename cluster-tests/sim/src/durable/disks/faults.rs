@@ -185,7 +185,7 @@ impl DiskSimulation<'_> {
         self.note(format_args!("the recording is deleted"));
         let origin = self.dice.below(ORIGINS);
         let now_ms = self.origins.clock_ms(origin);
-        self.catalog.delete(None, 0..0, now_ms);
+        self.catalog.delete(None, 0, now_ms);
         self.version.0 += 1;
         self.counts.deletions += 1;
         self.end(|_| true);

@@ -1,8 +1,7 @@
 //! Kills origins, replaces their disks, and deletes the recording.
 
-use model::Class;
-
 use super::RecordingSimulation;
+use super::publish::Publish;
 use crate::durable::log::{Fault, ORIGINS};
 use crate::durable::origins::{self, Cluster as _, Disk, Driver};
 
@@ -37,26 +36,16 @@ impl RecordingSimulation<'_> {
         self.note(format_args!("origin-{origin} deletes the recording"));
         let listing = Driver::new(self, origin).list_for_deletion()?;
         let live = self.publish.as_ref().map(|publish| publish.epoch);
-        let open = self
-            .publish
-            .as_ref()
-            .map_or(0..0, |it| it.open..it.sent.len() as u64);
+        let kept = self.publish.as_mut().map_or(0, Publish::mark_border);
         // The clock of this origin is behind all others.
         let now_ms = 1_765_000_000_000;
         assert!(self.update(origin, &|catalog| {
             catalog.adopt(listing.segments(), false);
-            catalog.delete(live, open.clone(), now_ms);
+            catalog.delete(live, kept, now_ms);
         }));
         self.counts.deletions += 1;
         self.deleted.extend(self.expected.drain(..));
         self.deleted.extend(std::mem::take(&mut self.optional));
-        if let Some(publish) = &self.publish {
-            let open = publish.sent[publish.open as usize..].iter();
-            for item in open.filter(|item| item.frame.class != Class::Cut) {
-                self.deleted.remove(&item.at);
-                self.optional.insert(item.at);
-            }
-        }
         Ok(())
     }
 }

@@ -23,17 +23,25 @@ pub(super) struct Publish {
     clock_ms: u64,
     cutter: Cutter,
     /// The frames of this epoch.
-    pub(super) sent: Vec<Sequenced>,
+    sent: Vec<Sequenced>,
     pub(super) carrier: usize,
     writer: Writer,
     /// The first frame of the segment that is being made: the edge repeats from there.
-    pub(super) open: u64,
+    open: u64,
+    /// The first frame after the last deletion.
+    border: u64,
     frames: u64,
 }
 
 impl Publish {
     fn session(&self) -> Session {
         Session::of(self.wanted, self.epoch, self.began)
+    }
+
+    /// The recording is deleted now. Returns the number of the next frame.
+    pub(super) const fn mark_border(&mut self) -> u64 {
+        self.border = self.sent.len() as u64;
+        self.border
     }
 }
 
@@ -65,6 +73,7 @@ impl RecordingSimulation<'_> {
             carrier,
             writer: Writer::new(wanted),
             open: 0,
+            border: 0,
             frames: 0,
         });
         self.replace(wanted);
@@ -82,7 +91,7 @@ impl RecordingSimulation<'_> {
         let publish = self.publish.as_mut().unwrap();
         publish.cutter.begin(epoch, None);
         publish.frames = publish.frames.next_multiple_of(KEY_EVERY);
-        (publish.epoch, publish.open) = (epoch, 0);
+        (publish.epoch, publish.open, publish.border) = (epoch, 0, 0);
         publish.sent.clear();
         publish.writer = Writer::new(publish.session().mode);
         self.send_frame();
@@ -165,7 +174,11 @@ impl RecordingSimulation<'_> {
                 seq: publish.sent.len() as u64,
             };
             if frame.kind == Kind::Video && frame.class != Class::Cut {
-                self.expected.push(at);
+                if publish.open < publish.border {
+                    self.optional.insert(at);
+                } else {
+                    self.expected.push(at);
+                }
             }
             let item = Sequenced { at, frame };
             publish.sent.push(item.clone());
@@ -175,6 +188,7 @@ impl RecordingSimulation<'_> {
 
     fn record(&mut self, item: &Sequenced) {
         let publish = self.publish.as_mut().unwrap();
+        publish.writer.set_border(publish.border);
         if let Some(finished) = publish.writer.push(item, 0) {
             publish.open = finished.segment.next;
             self.store(finished);

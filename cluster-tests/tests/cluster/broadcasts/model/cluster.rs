@@ -30,9 +30,6 @@ use self::outlets::{Source, Visit, Way};
 
 const ACTS: usize = 5;
 
-/// Frames of a recording segment, at most.
-const SEGMENT_FRAMES: usize = 70;
-
 const STREAM: &str = "?stream=live/choir";
 
 struct World {
@@ -492,10 +489,8 @@ impl World {
             Act::DeleteRecording => {
                 self.oracle.kept.clear();
                 self.ask_during(fault, "DELETE /recordings/live/choir")?;
-                // The new recording begins with the segment that was being made, and the live stream goes on.
-                let judged = self.oracle.judged.iter().rev().skip(SEGMENT_FRAMES);
                 self.oracle
-                    .close(Reason::NotRecorded, judged.copied().collect());
+                    .close(Reason::Deleted, self.oracle.judged.clone());
                 self.state.is_recorded = None;
             }
             Act::StopRecording => {

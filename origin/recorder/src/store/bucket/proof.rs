@@ -157,16 +157,25 @@ impl Bucket {
                     true => None,
                     false => self.sealed_by(key, &segment).await?,
                 };
+                // Another origin may have removed the object since the listing. Its missing seal would then make it seem foreign.
+                if sealed.is_none() && !is_claimed {
+                    match self.store.head(&self.path(key, &segment)).await {
+                        Ok(_) => {}
+                        Err(Error::NotFound { .. }) => return Ok(None),
+                        Err(error) => return Err(plain(error)),
+                    }
+                }
                 let evidence = Evidence {
                     owner: Owner::of(sealed, logs.own, &logs.neighbours),
                     is_claimed,
                     claims_since_ms: logs.marked_ms.unwrap_or(u64::MAX),
                     may_be_shared: true,
                 };
-                Ok::<_, io::Error>((segment, evidence))
+                Ok::<_, io::Error>(Some((segment, evidence)))
             })
         });
-        let evidence = evidence.buffered(REQUESTS).try_collect().await?;
+        let evidence: Vec<_> = evidence.buffered(REQUESTS).try_collect().await?;
+        let evidence = evidence.into_iter().flatten().collect();
         Ok(Proof { evidence, claims })
     }
 

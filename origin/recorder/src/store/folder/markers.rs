@@ -1,13 +1,15 @@
 //! A folder names the Raft logs that use it: each has a file in `.selvage/logs`, which its origins keep locked. A marker that
 //! was copied here with another server's recordings is not locked.
 
+use std::ffi::OsString;
 use std::fs::{self, File, TryLockError};
 use std::io::{self, Write as _};
+use std::path::Path;
 
 use model::StreamKey;
 use recording::{Evidence, Owner, Segment};
 
-use super::Folder;
+use super::{Folder, OWN};
 
 #[derive(Debug, Default)]
 pub(super) struct Marker {
@@ -15,6 +17,14 @@ pub(super) struct Marker {
     locked: Option<(u64, File)>,
     /// When this process had first claimed all segments of the folder.
     claimed_all_ms: Option<u64>,
+}
+
+/// The names of the markers below the root of a folder.
+pub(super) fn names(root: &Path) -> Vec<OsString> {
+    let markers = fs::read_dir(root.join(OWN).join("logs"))
+        .into_iter()
+        .flatten();
+    markers.flatten().map(|marker| marker.file_name()).collect()
 }
 
 impl Folder {
@@ -55,11 +65,10 @@ impl Folder {
         }
     }
 
-    /// Whether another log uses this folder, or has used it.
-    pub(crate) fn has_other_marker(&self) -> bool {
+    /// Whether another log had used this folder when it was opened.
+    pub(crate) fn has_inherited(&self) -> bool {
         let own = format!("{:x}", self.log());
-        let markers = fs::read_dir(self.own("logs")).into_iter().flatten();
-        markers.flatten().any(|marker| marker.file_name() != *own)
+        self.0.earlier_markers.iter().any(|name| *name != *own)
     }
 
     /// The other logs whose origins run on this folder.
@@ -99,6 +108,8 @@ impl Folder {
             };
             (segment, evidence)
         };
-        Ok(segments.into_iter().map(of).collect())
+        // Another pass may have removed a segment since the listing. Its missing seal would then make it seem foreign.
+        let exists = |(segment, _): &(Segment, Evidence)| self.file(key, segment).exists();
+        Ok(segments.into_iter().map(of).filter(exists).collect())
     }
 }

@@ -109,3 +109,21 @@ fn the_recordings_of_a_deleted_channel_are_hidden_from_its_successor() {
         assert!(log.visibilities().contains(&Visibility::Hidden));
     }
 }
+
+#[test]
+fn a_publish_that_is_first_reported_after_an_opening_is_hidden_up_to_its_first_open_frame() {
+    let mut log = Log::migrated();
+    log.create("a", true);
+    log.set_private(false);
+    log.see_frame(40, Epoch(0), false);
+    assert_eq!(log.visibilities(), []);
+    for next in [50, 60] {
+        log.see_frame(next, log.floor().opening, false);
+    }
+    let rows = broadcast::of_epoch(log.tables(), &name("a").stream(), Epoch(1), SETUP.log);
+    let rows = rows
+        .iter()
+        .map(|row| (row.first_frame_in(Epoch(1)), row.visibility()));
+    let expected = [(50, Visibility::Public), (0, Visibility::Hidden)];
+    assert_eq!(Vec::from_iter(rows), expected);
+}

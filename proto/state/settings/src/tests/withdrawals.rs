@@ -77,7 +77,7 @@ fn deleting_a_running_broadcast_closes_the_past_of_its_publish() {
 }
 
 #[test]
-fn deleting_the_whole_recording_on_air_closes_the_past_of_the_publish() {
+fn deleting_the_whole_recording_on_air_withdraws_replays_but_not_the_publish() {
     let erase = |log: &mut Log| {
         log.transact(|draft| {
             broadcast::note_erased(draft, &name("a").stream(), Some(Epoch(1)), NOW * 1_000);
@@ -87,5 +87,4 @@ fn deleting_the_whole_recording_on_air_closes_the_past_of_the_publish() {
     let mut log = Log::with_broadcast(Presence::OnAir);
     let (found, present) = log.withdrawn_by(erase);
     assert_eq!(found, [Withdrawal::Replays(stream(), present)]);
-    assert_eq!(log.floor().opening, present);
 }

@@ -1,6 +1,6 @@
 //! How the row of a recording changes. Each change may be repeated.
 
-use std::ops::{Range, RangeInclusive};
+use std::ops::RangeInclusive;
 
 use model::{Epoch, MediaTime, RecordMode};
 
@@ -83,9 +83,9 @@ impl Catalog {
         }
     }
 
-    /// Deletes the recording at `now_ms`. If the publish `live` is running, a new one begins with the segment that is being
-    /// made. `open` has its frames so far, if they are known.
-    pub fn delete(&mut self, live: Option<Epoch>, open: Range<u64>, now_ms: u64) {
+    /// Deletes the recording at `now_ms`. If the publish `live` is running, a new recording begins with the first new
+    /// segment that has no frame before `kept`.
+    pub fn delete(&mut self, live: Option<Epoch>, kept: u64, now_ms: u64) {
         let Some(live) = live else {
             let rank = Rank::of(Epoch(self.bound.0 + 1));
             return self.raise(rank, (Epoch(0), 0), now_ms);
@@ -94,11 +94,7 @@ impl Catalog {
         let mut sessions = self.recording.sessions.iter();
         let recorded = sessions.rfind(|it| it.epoch == live).map(|it| it.next);
         let from = if keeps == live { from } else { 0 };
-        let from = match recorded {
-            Some(next) if open.end <= next => next,
-            // It may overlap the last segment of another origin.
-            Some(_) | None => open.start.max(from),
-        };
+        let from = from.max(kept).max(recorded.unwrap_or(0));
         let rank = Rank::of(live);
         self.recording.has_garbage |= !self.recording.sessions.is_empty();
         self.recording.sessions.clear();

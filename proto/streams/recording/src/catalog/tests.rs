@@ -81,7 +81,7 @@ fn epochs_order_sessions_whatever_the_clocks_say() {
 #[test]
 fn a_deletion_covers_sessions_that_the_log_has_never_heard_of() {
     let mut catalog = catalog(2, 20);
-    catalog.delete(None, 0..0, NOW);
+    catalog.delete(None, 0, NOW);
     let (unknown, later) = (session(9, 120, Append, 1), session(30, -120, Append, 1));
     record(&mut catalog, &unknown);
     record(&mut catalog, &later);
@@ -96,7 +96,7 @@ fn a_running_publish_begins_a_new_recording_after_a_deletion() {
         let live = session(9, 0, Replace, 3);
         record(&mut catalog, &live[..2]);
         for _ in 0..2 {
-            catalog.delete(Some(Epoch(9)), 0..0, NOW + 13_000);
+            catalog.delete(Some(Epoch(9)), 0, NOW + 13_000);
         }
         assert!(played(&catalog, &[&live[..2]]).is_empty());
         record(&mut catalog, &live[1..]);
@@ -148,7 +148,7 @@ fn sessions_of_a_lost_log_stay_in_place_when_the_new_log_reaches_their_epochs() 
         played(&catalog, &[&old, &new, &same_epoch]),
         [50, 70, 8, 50]
     );
-    catalog.delete(None, 0..0, NOW + 800_000);
+    catalog.delete(None, 0, NOW + 800_000);
     catalog.bound = Epoch(100);
     assert!(played(&catalog, &[&old, &new, &same_epoch]).is_empty());
 }
@@ -171,7 +171,7 @@ fn an_import_after_a_deletion_counts_although_it_is_dated_earlier() {
     let imports =
         [-600, -900].map(|began| session(NOW.saturating_add_signed(began), began, Replace, 2));
     for import in &imports {
-        catalog.delete(None, 0..0, NOW);
+        catalog.delete(None, 0, NOW);
         catalog.bound.0 += 1;
         for segment in import {
             catalog.import(segment, ImportStep::Unmarked, None).unwrap();
@@ -217,7 +217,7 @@ fn a_deletion_in_a_backup_does_not_cover_what_was_recorded_or_imported_after_the
     let import = session(NOW - 600_000, -600, Replace, 2);
     for later in [slow_edge, import] {
         let mut catalog = catalog(2, 20);
-        catalog.delete(None, 0..0, NOW);
+        catalog.delete(None, 0, NOW);
         restart(&mut catalog, 25, 60);
         catalog.adopt(later.clone(), true);
         assert_eq!(played(&catalog, &[&later]), [later[0].epoch.0]);
@@ -264,7 +264,7 @@ fn a_session_is_not_removed_if_only_wall_times_say_that_it_was_replaced() {
     let all = [session(50, 0, Replace, 1), session(70, -120, Append, 1)].concat();
     catalog.adopt(all.clone(), true);
     assert_eq!(catalog.garbage(all.clone()), []);
-    catalog.delete(None, 0..0, NOW + 60_000);
+    catalog.delete(None, 0, NOW + 60_000);
     assert_eq!(catalog.garbage(all).len(), 2);
 }
 
@@ -283,7 +283,7 @@ fn after_a_trial() -> (Catalog, Vec<Segment>) {
     restart(&mut catalog, 3, 0);
     record(&mut catalog, &trial);
     catalog.bound = Epoch(30);
-    catalog.delete(None, 0..0, NOW + 20_000);
+    catalog.delete(None, 0, NOW + 20_000);
     (catalog, trial)
 }
 
@@ -317,7 +317,7 @@ fn sessions_that_are_copied_in_after_a_deletion_are_played_until_the_next_one() 
         assert_eq!(played(&catalog, &[&trial, &old, &new]), [9, 70, 40]);
         assert_eq!(catalog.garbage([&trial[..], &old].concat()), trial);
         catalog.bound = Epoch(50);
-        catalog.delete(live, 0..0, NOW + 90_000);
+        catalog.delete(live, 0, NOW + 90_000);
         assert!(played(&catalog, &[&trial, &old, &new]).is_empty());
     }
 }
@@ -404,6 +404,6 @@ fn a_session_that_the_lost_log_had_replaced_is_not_played_and_stays_until_a_dele
         (catalog.kept(old.clone()), catalog.unplayed(&old)),
         (old.clone(), 1)
     );
-    catalog.delete(None, 0..0, NOW + 700_000);
+    catalog.delete(None, 0, NOW + 700_000);
     assert_eq!(catalog.garbage(old.clone()), old);
 }

@@ -154,7 +154,8 @@ impl Visit<'_> {
             Way::Rtmpt => self.play("rtmp", ports.rtmpt, PlayStart::Live, got)?,
             Way::WebSocket => self.play("rtmp", ports.web_socket, PlayStart::Live, got)?,
             Way::Rtmfp => self.play("rtmfp", ports.plain, PlayStart::Live, got)?,
-            Way::RecordingRtmp => self.play("rtmp", ports.plain, PlayStart::Recorded(0.0), got)?,
+            // A player that asks for second 0 gets the live stream while nothing is recorded.
+            Way::RecordingRtmp => self.play("rtmp", ports.plain, PlayStart::Recorded(0.01), got)?,
             Way::Srt => {
                 let id = format!("#!::m=request,r=live/{name}?{query}");
                 let mut caller = Caller::call(ports.plain, &id, None).map_err(io::Error::other)?;

@@ -72,9 +72,7 @@ fn new_publishes_do_not_hide_a_loss_and_a_deletion_ends_it() {
         expected.catalog.note_stored(segment);
     }
     assert_eq!(find(&mut expected, &all[100..]), 600);
-    expected
-        .catalog
-        .delete(None, 0..0, START_MS + 999 * HOUR_MS);
+    expected.catalog.delete(None, 0, START_MS + 999 * HOUR_MS);
     assert!(expected.missing().is_none() && !expected.has(&all[0], true));
 }
 

@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     fn deleted(mut self) -> Self {
-        self.row.catalog.delete(None, 0..0, START_MS + 60_000);
+        self.row.catalog.delete(None, 0, START_MS + 60_000);
         self
     }
 
