@@ -11,6 +11,7 @@ use segment::aligner::{Aligner, Selection, Take};
 use super::audience::Derived;
 use super::job::{Attempt, Job};
 use super::transcode::publish;
+use edge_access::Outlet;
 use edge_egress::tap::Tap;
 use edge_ingest::Source;
 
@@ -26,8 +27,9 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         };
         let key = StreamKey::at_path(job.stream.at.vhost.clone(), source);
         let key = key.map_err(|why| Failure::new("cluster", &why.to_string()))?;
-        let taps = [&key, &job.stream]
-            .map(|stream| Tap::open(&job.context.streams, &job.grant_within(stream)));
+        let own = job.grant_for(Outlet::Rendition(key.clone())).await;
+        let taps =
+            [&job.grant_within(&key), &own].map(|grant| Tap::open(&job.context.streams, grant));
         for tap in &taps {
             tap.wait(media::Backlog::head).await;
         }
@@ -36,6 +38,7 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
         let mut rendition = publish(job, &key, name_of_suffix(suffix)).await?;
         let is_over = tokio::select! {
             biased;
+            () = job.until_ended(&own) => Ok(false),
             () = derived.until_outdated() => Ok(false),
             is_over = align(job, &taps, &derived, &mut rendition) => is_over,
         };

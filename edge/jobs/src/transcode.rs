@@ -107,9 +107,12 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
                 .iter()
                 .filter_map(Source::last_cut)
                 .max_by_key(|cut| cut.number);
-            let find = |backlog: &media::Backlog| match outputs.is_for_webrtc {
-                true => Start::live(backlog).filter(|start| !derived.floor().covers(start.at)),
-                false => Start::above(derived.floor(), backlog, last),
+            let find = |backlog: &media::Backlog| {
+                if outputs.is_for_webrtc {
+                    Start::live(backlog).filter(|start| !derived.floor().covers(start.at))
+                } else {
+                    Start::above(derived.floor(), backlog, last)
+                }
             };
             let Ok(start) = tokio::time::timeout(3 * STALL, tap.wait(find)).await else {
                 return Err(Failure::new(

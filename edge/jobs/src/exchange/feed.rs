@@ -32,9 +32,10 @@ pub(super) async fn run(job: &Job, setup: &Setup, mut resumes: bool) -> Result<!
 async fn feed(job: &Job, setup: &Setup, grant: &Grant<Play>, resumes: bool) -> Result<!, Error> {
     let readers = &job.context.readers;
     // The stream arrives while this edge joins.
-    let mut reader = match resumes {
-        true => readers.join_past(grant),
-        false => readers.join(grant),
+    let mut reader = if resumes {
+        readers.join_past(grant)
+    } else {
+        readers.join(grant)
     };
     let mut member = Membership::begin(setup).await?;
     loop {

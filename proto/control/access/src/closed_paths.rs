@@ -49,7 +49,8 @@ impl ClosedPaths {
         }
     }
 
-    /// Whether `shown_on` is closed, and only by paths that also have `source`. Its viewers could then play `source` themselves.
+    /// Whether `shown_on` is closed, and each path that closes it also covers `source`. The viewers of `shown_on` could then play
+    /// `source` themselves.
     pub(crate) fn has_both(&self, shown_on: &str, source: &str) -> bool {
         let (shown_on, source) = (bare(shown_on), bare(source));
         let closing = self
@@ -78,7 +79,7 @@ impl ClosedPaths {
     }
 }
 
-/// Whether a path that is closed for playing has a stream.
+/// Whether closing the path `on` for playing also closes `stream`.
 #[must_use]
 pub fn has_stream(on: &str, stream: &str) -> bool {
     let mut closed = ClosedPaths::default();

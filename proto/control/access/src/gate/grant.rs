@@ -206,16 +206,14 @@ impl Grant<Connect> {
         }
         let rights = &self.granted.terms.operations;
         let by_default = (!rights.ruled.contains(&wanted.verb)).then_some(unruled);
-        match self
-            .ruled_folders(Verb::Write)
-            .or(by_default)
-            .is_some_and(covers)
-        {
-            true => Ok(Allowed {
+        let writable = self.ruled_folders(Verb::Write).or(by_default);
+        if writable.is_some_and(covers) {
+            Ok(Allowed {
                 is_writer: true,
                 ..Allowed::default()
-            }),
-            false => rights.decide(wanted),
+            })
+        } else {
+            rights.decide(wanted)
         }
     }
 

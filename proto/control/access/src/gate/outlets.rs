@@ -5,6 +5,7 @@ use model::StreamKey;
 
 use super::request::Wanted;
 use super::{Gate, Grant, Now, Play};
+use crate::Verb;
 use crate::channel::ChannelName;
 
 /// Who gets what a part of the server reads from a live stream.
@@ -15,6 +16,9 @@ pub enum Outlet {
     /// The viewers of this stream, whose fallback plays another stream. They get what [`Self::Public`] gets, their own channel, and
     /// what their key opens.
     Fallback(StreamKey),
+    /// The viewers of this stream, for whom the suffix of another stream's name makes that stream a quality. They do not get a stream that a
+    /// channel or a key of its own has closed.
+    Rendition(StreamKey),
     /// The destination of the rule with this name, which names the stream. It gets no rehearsal, and nothing while it is off.
     Destination(String),
     /// A client that the gate has admitted to the stream already. It gets no rehearsal.
@@ -65,6 +69,14 @@ impl Gate {
     pub(super) fn is_open_to(&self, outlet: &Outlet, stream: &StreamKey, now: Now) -> bool {
         match outlet {
             Outlet::Fallback(shown_on) if self.have_one_channel(stream, shown_on) => true,
+            Outlet::Rendition(source) => {
+                let (shown_on, path) = (source.path(), stream.path());
+                let has_own_key = self.policy.is_open(Verb::Play)
+                    && self.closed.has_stream(&path)
+                    && !self.closed.has_both(&shown_on, &path);
+                let is_closed = self.needs_link(stream) || self.is_rehearsed(stream);
+                !has_own_key && (!is_closed || self.have_one_channel(stream, source))
+            }
             _ if self.is_rehearsed(stream) => false,
             Outlet::Public => self.may_show(stream, None, now),
             Outlet::Fallback(shown_on) => self.may_show(stream, Some(shown_on), now),

@@ -52,7 +52,7 @@ impl Gate {
     }
 
     fn rehearsed(&self, stream: &StreamKey) -> Option<ChannelName> {
-        let running = Some(&self.rehearsals).filter(|it| !it.is_empty())?;
+        let running = Some(&self.rehearsals).filter(|all| !all.is_empty())?;
         let is_running = |name: &str| running.contains(name).then_some(Visibility::Private);
         Some(
             self.owner(stream, self.suffixes.as_deref(), is_running)?

@@ -143,3 +143,29 @@ fn a_key_closes_its_streams_to_groups_scripts_and_the_fallbacks_of_other_streams
     gate.set_closed("tv/lobby", &[Verb::Play]);
     assert!(!fallback_gets_club(&gate));
 }
+
+#[test]
+fn a_stream_that_is_closed_by_itself_is_no_quality_of_an_open_stream() {
+    use crate::channel::Visibility::{Private, Public};
+
+    let is_quality = |channels: &[(&str, _)], closed: &str| {
+        let mut gate = running(Policy::default());
+        gate.learn_suffixes(vec![Suffixes {
+            of: "live".parse().unwrap(),
+            suffixes: vec!["_low".to_owned()],
+        }]);
+        for (name, visibility) in channels {
+            gate.set_channel(name.parse().unwrap(), Some(*visibility), at(0));
+        }
+        gate.set_closed(closed, &[Verb::Play]);
+        let outlet = Outlet::Rendition(stream("live/a"));
+        !gate
+            .play_for(outlet, stream("live/a_low"), at(0))
+            .is_withheld()
+    };
+    assert!(is_quality(&[], "other") && is_quality(&[], "live/a") && is_quality(&[], "live"));
+    assert!(is_quality(&[("a", Private)], "other"));
+    assert!(!is_quality(&[], "live/a_low") && !is_quality(&[("a", Public)], "live/a_low"));
+    assert!(!is_quality(&[("a_low", Private)], "other"));
+    assert!(!is_quality(&[("a", Private), ("a_low", Private)], "other"));
+}
