@@ -569,8 +569,8 @@ impl<U: Uplink> Feed<U> {
 
     // ----- state
 
-    /// Whether more frames may be read. While no origin carries the publish they are: the replay keeps
-    /// the newest. But a fast publisher would push frames out of the replay that its recording lacks.
+    /// Whether more frames may be read. Without an origin, a live encoder is read on, and the replay keeps its newest frames.
+    /// A fast publisher waits then, because it would push frames out of the replay that its recording lacks.
     pub(super) const fn wants_frames(&self) -> bool {
         if self.attached.is_none() {
             return !(self.detached_since.is_some() && self.lead.is_fast());

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use model::{Frame, MediaTime};
 
-use crate::limits::RECORDED_TIME_MS;
+use crate::limits::{BOUNDARY_WAIT_MS, RECORDED_TIME_MS};
 
 /// The least wall time between two marks, which bounds their number.
 const MARK_EVERY_MS: u64 = 1_000;
@@ -19,12 +19,15 @@ pub(super) struct Lead {
     /// The wall time and the media time of segment boundaries that were read within [`RECORDED_TIME_MS`].
     marks: VecDeque<(u64, MediaTime)>,
     lead_ms: u64,
+    /// The wall time that the media has reached since the first boundary, and the media time of the newest boundary.
+    reached: Option<(u64, MediaTime)>,
+    is_fast: bool,
 }
 
 impl Lead {
     /// Whether the publisher is faster than real time, and so can wait.
     pub(super) const fn is_fast(&self) -> bool {
-        self.lead_ms >= FAST_MS
+        self.is_fast
     }
 
     /// Takes a frame that was read at `now_ms`. Returns the lead in milliseconds.
@@ -37,6 +40,12 @@ impl Lead {
                 media_ms.saturating_sub(now_ms - read_ms)
             });
             self.lead_ms = leads.max().unwrap_or(0);
+            // An encoder that catches up after a stall is not ahead of its start, and a jump of its clock counts as one segment.
+            let reached_ms = self.reached.map_or(now_ms, |(reached_ms, time)| {
+                reached_ms + frame.time.0.saturating_sub(time.0).min(BOUNDARY_WAIT_MS)
+            });
+            self.reached = Some((reached_ms, frame.time));
+            self.is_fast = self.lead_ms.min(reached_ms.saturating_sub(now_ms)) >= FAST_MS;
             let newest = self.marks.back();
             if newest.is_none_or(|(read_ms, _)| now_ms - read_ms >= MARK_EVERY_MS) {
                 self.marks.push_back((now_ms, frame.time));

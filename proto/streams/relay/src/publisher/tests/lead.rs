@@ -41,3 +41,30 @@ fn a_fast_publisher_of_small_frames_is_stopped_before_the_replay_drops_one() {
     publisher.handle_credit(LinkId(1), 1 << 30);
     assert_eq!(link.take().len() as u64, publisher.position().seq);
 }
+
+#[test]
+fn only_a_publisher_that_is_ahead_of_its_start_waits_for_an_origin() {
+    let waits = |times_of: fn(u64) -> (u64, u64)| {
+        let (mut publisher, _, now) = accepted();
+        publisher.handle_recording();
+        publisher.handle_placement(ToPublisher::Detached { link: LinkId(1) }, now);
+        for (media_ms, read_ms) in (0..40_000).step_by(1_000).map(times_of) {
+            let boundary = Frame {
+                slot: Slot::MAJOR_CUT,
+                ..frame(Class::Cut, media_ms)
+            };
+            publisher.push(boundary, 1_000 * read_ms);
+        }
+        !publisher.wants_frames()
+    };
+    assert!(waits(|time| (time, time / 10)));
+    assert!(!waits(|time| (time, time)));
+    assert!(
+        !waits(|time| (time + time / 30_000 * 600_000, time)),
+        "a jump"
+    );
+    assert!(
+        !waits(|time| (time, if time < 5_000 { time } else { time.max(35_000) })),
+        "a stall"
+    );
+}
