@@ -17,7 +17,7 @@ use crate::{Leadership, RaftHandle};
 /// A file that contains its own [`identity`]. In a copy of the file, the two differ.
 pub const IDENTITY: &str = "folder-identity";
 
-/// The second line of that file. Releases up to 0.5.0 do not write it.
+/// The second line of the file [`IDENTITY`]. Releases up to 0.5.0 do not write it.
 const PROMISE: &str =
     "A server that starts with a copy of this folder is closed until `selvage open`.\n";
 
@@ -25,7 +25,7 @@ const PROMISE: &str =
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Whether a folder is a copy. Some file systems number their inodes anew at each mount, so a new number alone counts only if
-/// `is_strict`. So does a copy of a folder of 0.5.0.
+/// `is_strict`. A copy of a folder that release 0.5.0 has written is also recognized only if `is_strict`.
 ///
 /// # Errors
 /// The folder cannot be read.

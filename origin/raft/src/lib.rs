@@ -64,6 +64,9 @@ pub use queue::{Queue, QueueEnd};
 pub use storage::DiskFault;
 pub use tables::{Update, enable, enable_rooms, not_enabled};
 
+/// Election timeouts for which a member with a [copied](copies) folder waits before it takes part.
+const ELECTIONS_AWAITED: u32 = 6;
+
 /// Inputs queued for the driver. Each is a batch, and senders wait for room.
 const INPUTS: usize = 256;
 
@@ -226,6 +229,10 @@ impl RaftTask {
         if recovered.is_blank() {
             founding::find_or_found(&self.discovery, log, &self.raft).await
         } else {
+            if self.raft.is_copy() {
+                // Members with their original folders elect a leader meanwhile, so that the data stays open.
+                tokio::time::sleep(self.times.election * ELECTIONS_AWAITED).await;
+            }
             let restored = record::restored(log, recovered)?;
             founding::resume(restored, log, &self.raft)
         }

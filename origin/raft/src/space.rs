@@ -28,7 +28,7 @@ pub(super) struct Spaces {
     pub(super) to_send: watch::Sender<Space>,
     cluster: watch::Sender<Space>,
     shortage: watch::Sender<Shortage>,
-    /// Held during an upload, so that the next one sees its size.
+    /// Held during an upload, so that the next upload counts this upload's bytes.
     uploading: Mutex<()>,
 }
 

@@ -191,14 +191,6 @@ fn a_cluster_of_copied_folders_is_closed_but_one_moved_folder_closes_nothing() {
             copy(&aside, &origin.data());
             fs::remove_dir_all(aside).unwrap();
         }
-        until("the other origins have a leader", PLAYER, || {
-            is_closed
-                || site
-                    .origin_api(1)
-                    .ask(r#"POST /channels/main {"title":"A"}"#)
-                    .0
-                    == 200
-        });
         site.origins[moved].iter_mut().for_each(Node::start_again);
         until("all origins are ready", PLAYER, || {
             site.origins.iter().all(Node::is_ready)

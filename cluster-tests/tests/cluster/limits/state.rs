@@ -121,6 +121,8 @@ mod needs_system {
             let moved = disk.path().join(number.to_string());
             origin.process.kill();
             copy(&origin.data(), &moved).unwrap();
+            // A copied folder would close a cluster of one origin.
+            std::fs::remove_file(moved.join("folder-identity")).unwrap();
             origin.lose_data();
             std::os::unix::fs::symlink(moved, origin.data()).unwrap();
             origin.start_again();
