@@ -349,6 +349,7 @@ impl Broadcasts {
         key: &StreamKey,
         which: Which,
     ) -> Result<StoredBroadcast, Error> {
+        boxed(self.recordings.until_caught_up(key)).await?;
         let live = boxed(self.gather(key, false)).await?.row.live;
         if let Some(id) = self.stop_interrupted(key, live, which).await? {
             return boxed(self.show_stopped(key, id)).await;

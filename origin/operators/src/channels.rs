@@ -178,6 +178,9 @@ impl Channels {
 
     async fn set(&self, name: &ChannelName, settings: Changes) -> Result<response::Channel, Error> {
         self.check_retention(&settings)?;
+        if settings.record == Some(false) {
+            node::task::boxed(self.recordings.until_caught_up(&name.stream())).await?;
+        }
         let starts_soon = settings.starting_soon == Some(true);
         let change = Change::Set(with_pass_secret(settings)?);
         let stored = self.change_channel(name, &change).await?;

@@ -5,9 +5,9 @@ use std::time::Duration;
 use api::Error;
 use api::recordings::{incomplete, nothing, show_ticket};
 use api::response::{Recording, RecordingState, Ticket};
-use fabric::v1::RecordingSummary;
 use fabric::v1::recordings_client::RecordingsClient;
 use fabric::v1::recordings_server::Recordings as _;
+use fabric::v1::{RecordingQuery, RecordingSummary};
 use model::StreamKey;
 use node::task::boxed;
 use node_recordings::Wanted;
@@ -28,6 +28,12 @@ use origin_service::reports::Reports;
 
 /// How long an origin may take to follow a command.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long a stop waits for the frames before it. A stream leaves a hung origin after about 5 s, and commands wait for 10 s.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(7);
+
+/// How long one origin may take for those frames, before the stream's origin is looked up again.
+const CARRIER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub(super) struct Recordings {
@@ -92,6 +98,41 @@ impl Recordings {
         })
     }
 
+    /// Waits until the stream's origin has the frames that were sent so far. An origin that gets them only after a stop, from a replay,
+    /// cannot tell them from later frames. The stop goes ahead after the timeout.
+    pub(super) async fn until_caught_up(&self, key: &StreamKey) -> Result<(), Error> {
+        let has_caught_up = || async {
+            let row = self.log.row(key).await?;
+            let mut origins = self.reader.origins().into_iter();
+            let carries = |name: &str| row.carrier.as_ref().is_some_and(|id| id.as_str() == name);
+            let Some(carrier) = origins
+                .find(|origin| carries(origin.name()))
+                .filter(|_| row.live.is_some())
+            else {
+                return Ok(row.live.is_none().then_some(()));
+            };
+            let query = RecordingQuery {
+                key: Some(key.into()),
+                ..RecordingQuery::default()
+            };
+            let asked = boxed(async move { RecordingsClient::new(carrier).catch_up(query).await });
+            // An origin of 0.5.0 lacks the method.
+            let answer = tokio::time::timeout(CARRIER_TIMEOUT, asked).await.ok();
+            Ok(answer
+                .filter(|answer| {
+                    answer
+                        .as_ref()
+                        .err()
+                        .is_none_or(|why| why.code() == tonic::Code::Unimplemented)
+                })
+                .map(drop))
+        };
+        self.log
+            .until(CATCH_UP_TIMEOUT, has_caught_up)
+            .await
+            .map(drop)
+    }
+
     /// Records a stream from now on, or no longer. The answer says whether it is published, and recorded now.
     pub(super) async fn record(
         &self,
@@ -102,6 +143,9 @@ impl Recordings {
             return Err(Error::Refused(
                 "a command names one stream; for a pattern, use record.streams".to_owned(),
             ));
+        }
+        if !record {
+            boxed(self.until_caught_up(key)).await?;
         }
         let now_ms = node::clock::now_ms();
         let store = self.log.transact(|draft| {

@@ -45,7 +45,7 @@ impl Recorder {
         let _ = raft.barrier().await;
         // Until then, a new or restored log would vouch for segments that it has never seen.
         self.repair.context.note_start().await?;
-        // A bucket that is away serves nothing either. Its scan repeats this step.
+        // An unreachable bucket serves no recordings either. The bucket's scan repeats this step.
         let checked = self.repair.context.close_if_bucket_is_inherited();
         let _ = tokio::time::timeout(BUCKET_TIMEOUT, checked).await;
         let tables = raft.tables();

@@ -11,15 +11,15 @@ use fabric::limits::{RECORDING_NAMES_MAX, SEGMENT_DATA_BYTES};
 use fabric::v1::recordings_server::{Recordings, RecordingsServer};
 use fabric::v1::segment_query::{Purpose, Step};
 use fabric::v1::{
-    Evacuated, Evacuation, InventoryQuery, RecordingDeleted, RecordingDigests, RecordingList,
-    RecordingNames, RecordingNamesQuery, RecordingOrders, RecordingQuery, SegmentData,
-    SegmentQuery, SegmentStored, StoreHealth, StoreHealthQuery,
+    CaughtUp, Evacuated, Evacuation, InventoryQuery, RecordingDeleted, RecordingDigests,
+    RecordingList, RecordingNames, RecordingNamesQuery, RecordingOrders, RecordingQuery,
+    SegmentData, SegmentQuery, SegmentStored, StoreHealth, StoreHealthQuery,
 };
 use fabric::{GRPC_MESSAGE_MAX, convert};
 use model::StreamKey;
 use recording::limits::FILE_BYTES_MAX;
 use recording::repair::pass::{Extent, Inventory};
-use recording::{Day, ImportStep, Outline, Segment, packed};
+use recording::{Day, ImportStep, Outline, Recording, Segment, packed};
 use tokio::sync::Semaphore;
 use tokio_stream::Stream;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -247,6 +247,11 @@ impl Recordings for Service {
             Some(vod_files) => vod_files.read(&key, segment).await,
             None => None,
         };
+        // A viewer may know the name of a deleted segment, and its file may still exist.
+        let listed = self.raft.tables().get::<Recording>(&key.to_string()).row;
+        if vod.is_none() && listed.is_some_and(|row| row.has_ended(&segment)) {
+            return Err(status(&io::ErrorKind::NotFound.into()));
+        }
         let of = key.clone();
         let newest = self.recorder.read_newest(&key, &segment).map(Ok);
         let here = async {
@@ -326,6 +331,15 @@ impl Recordings for Service {
         let key = key(query.key)?;
         let segments = self.recorder.repair().edits.delete(&key, reach).await?;
         Ok(Response::new(RecordingDeleted { segments }))
+    }
+
+    async fn catch_up(
+        &self,
+        request: Request<RecordingQuery>,
+    ) -> Result<Response<CaughtUp>, Status> {
+        let key = key(request.into_inner().key)?;
+        self.recorder.until_received(&self.hub, &key).await?;
+        Ok(Response::new(CaughtUp {}))
     }
 
     async fn order(

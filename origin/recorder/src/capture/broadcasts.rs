@@ -38,6 +38,9 @@ const ENDED_KEPT_MS: u64 = 15_000;
 /// A script starts a recording in `onPublish`, and expects the publish from its beginning.
 const YOUNG_MS: u64 = 5_000;
 
+/// Answers of edges that a waiting task may be behind.
+const COUNTS_KEPT: usize = 64;
+
 /// How often the leader removes old rows.
 const PRUNE_EVERY: Duration = Duration::from_secs(3_600);
 
@@ -53,6 +56,8 @@ pub struct Broadcasts {
     /// Locked before the hub.
     carried: Mutex<BTreeMap<StreamKey, Carried>>,
     changed: Notify,
+    /// The answers of all publishers' edges about their next frames.
+    counts: tokio::sync::broadcast::Sender<(StreamKey, Position)>,
 }
 
 struct Carried {
@@ -130,6 +135,7 @@ impl Broadcasts {
             clock: (node::random::nonzero(), Instant::now()),
             carried: Mutex::default(),
             changed: Notify::new(),
+            counts: tokio::sync::broadcast::Sender::new(COUNTS_KEPT),
         }
     }
 
@@ -208,6 +214,7 @@ impl Broadcasts {
 
     /// A publisher's edge has named its next frame, after an opening of the stream.
     pub fn note_count(&self, key: &StreamKey, opening: Epoch, next: Position) {
+        let _nobody_waits = self.counts.send((key.clone(), next));
         self.change(key, |all| {
             for Publish {
                 seen, is_at_border, ..
@@ -218,6 +225,23 @@ impl Broadcasts {
                 }
             }
         });
+    }
+
+    /// Asks the edge of a publication for its next frame. `None` if that edge cannot be asked.
+    pub(crate) async fn count(&self, key: &StreamKey, by: OnLink) -> Option<Position> {
+        let is_asked = |publish: &Publish| publish.by == by && publish.asked.is_some();
+        if !self.carried.lock().get(key)?.publishes.iter().any(is_asked) {
+            return None;
+        }
+        let mut counts = self.counts.subscribe();
+        self.hub.links().ask_count(by, Epoch(0));
+        loop {
+            if let Ok((of, next)) = counts.recv().await
+                && of == *key
+            {
+                return Some(next);
+            }
+        }
     }
 
     /// A publish is recorded, so its broadcast needs a row also without a channel.

@@ -21,6 +21,9 @@ use origin_raft::{RaftHandle, Update};
 /// The pause before the file of commands is offered to the log again.
 const MIGRATE_AGAIN: Duration = Duration::from_secs(1);
 
+/// How often [`Recorder::until_received`] looks for the frames.
+const LOOK_EVERY: Duration = Duration::from_millis(10);
+
 impl Recorder {
     /// Stores and follows commands about single streams.
     pub async fn order(&self, hub: &Hub, orders: &[(StreamKey, Command)]) -> Result<(), Status> {
@@ -85,6 +88,20 @@ impl Recorder {
             drop(held);
             recorder.shared.wake_reader();
         });
+    }
+
+    /// Waits until a stop would keep all frames that the publisher's edge has read so far. The caller sets the timeout.
+    pub async fn until_received(&self, hub: &Hub, key: &StreamKey) -> Result<(), Status> {
+        let elsewhere = || Status::unavailable("this origin does not carry the stream");
+        let (by, _) = hub.publication(key).ok_or_else(elsewhere)?;
+        if self.records(key)
+            && let Some(next) = self.broadcasts().count(key, by).await
+        {
+            while hub.awaits(key, next) || self.shared.is_held(key) {
+                tokio::time::sleep(LOOK_EVERY).await;
+            }
+        }
+        Ok(())
     }
 
     /// Whether an operator has stopped the recording of this publish's broadcast.

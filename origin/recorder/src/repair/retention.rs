@@ -168,7 +168,7 @@ fn oldest(
 ) -> io::Result<Vec<Held>> {
     let mut held = Vec::new();
     if folder.is_long(key) {
-        let may_expire = |it: &Summary| !it.outline.segments.iter().all(&stays);
+        let may_expire = |day: &Summary| !day.outline.segments.iter().all(&stays);
         let days = by_age(folder, key)?
             .into_iter()
             .filter(|it| may_expire(&it.1));

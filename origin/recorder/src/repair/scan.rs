@@ -69,7 +69,7 @@ impl Context {
         catalog::note_start(raft, inherits).await
     }
 
-    /// Closes the data in the same way if another log has used the object store before this log first reaches it.
+    /// Closes the data as a restore does, if another log has used the object store before this log first reaches that store.
     pub(crate) async fn close_if_bucket_is_inherited(&self) -> Result<(), Status> {
         let raft = &self.setup.raft;
         let is_known = |key| raft.tables().get::<Scanned>(key).row.is_some();

@@ -407,6 +407,13 @@ impl Hub {
         stream.lock().next_frame(epoch)
     }
 
+    /// See [`Stream::awaits`].
+    #[must_use]
+    pub fn awaits(&self, key: &StreamKey, next: model::Position) -> bool {
+        let stream = self.streams.lock().by_key.get(key).cloned();
+        stream.is_some_and(|stream| stream.lock().awaits(next))
+    }
+
     /// Whether the replicated log has ended a publish.
     #[must_use]
     pub fn is_over(&self, key: &StreamKey, epoch: Epoch) -> bool {

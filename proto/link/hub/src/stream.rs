@@ -435,6 +435,16 @@ impl Stream {
         Some(publish.next().max(publish.replay_end))
     }
 
+    /// Whether frames before this position have yet to arrive.
+    #[must_use]
+    pub fn awaits(&self, next: Position) -> bool {
+        let publish = self
+            .incarnations
+            .iter()
+            .rfind(|publish| publish.epoch == next.epoch);
+        publish.is_some_and(|publish| publish.next() < next.seq)
+    }
+
     /// Whether there is neither a publisher nor a subscriber.
     #[must_use]
     pub fn is_idle(&self) -> bool {

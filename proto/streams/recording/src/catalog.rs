@@ -208,6 +208,21 @@ impl Recording {
         })
     }
 
+    /// Whether a segment is certainly deleted or replaced, judged by its name alone. Its file may outlast the deletion, for example
+    /// at an origin that was down.
+    #[must_use]
+    pub fn has_ended(&self, segment: &Segment) -> bool {
+        let (floor, epoch) = (&self.floor, segment.epoch);
+        let is_below = if epoch == floor.keeps {
+            segment.first < floor.from
+        } else {
+            let is_listed = self.sessions.iter().any(|session| session.epoch == epoch);
+            floor.rank.wall_ms == 0 && epoch < floor.rank.epoch && !is_listed
+        };
+        let may_be_foreign = self.eras.iter().any(|era| era.epochs.contains(&epoch.0));
+        is_below && segment.wall_ms < floor.wall_ms && !may_be_foreign
+    }
+
     /// Whether the row says nothing, and need not be stored.
     #[must_use]
     pub fn is_blank(&self) -> bool {

@@ -18,7 +18,8 @@ const COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Reach {
     /// Every frame that the encoder has sent so far.
     AllFrames,
-    /// The same, unless no segment of the publish is stored yet. A script clears a recording in `onPublish` to make room for that publish.
+    /// As [`Self::AllFrames`], but a publish without a stored segment stays whole. A script clears a recording in `onPublish` to make
+    /// room for that publish.
     SparesNewPublish,
 }
 

@@ -157,7 +157,7 @@ impl Bucket {
                     true => None,
                     false => self.sealed_by(key, &segment).await?,
                 };
-                // Another origin may have removed the object since the listing. Its missing seal would then make it seem foreign.
+                // Another origin may have removed the object since the listing. Without its seal, that object would seem foreign.
                 if sealed.is_none() && !is_claimed {
                     match self.store.head(&self.path(key, &segment)).await {
                         Ok(_) => {}

@@ -65,7 +65,7 @@ impl Folder {
         }
     }
 
-    /// Whether another log had used this folder when it was opened.
+    /// Whether this folder had another log's marker when the folder was opened.
     pub(crate) fn has_inherited(&self) -> bool {
         let own = format!("{:x}", self.log());
         self.0.earlier_markers.iter().any(|name| *name != *own)
@@ -108,7 +108,7 @@ impl Folder {
             };
             (segment, evidence)
         };
-        // Another pass may have removed a segment since the listing. Its missing seal would then make it seem foreign.
+        // Another pass may have removed a segment since the listing. Without its seal, that segment would seem foreign.
         let exists = |(segment, _): &(Segment, Evidence)| self.file(key, segment).exists();
         Ok(segments.into_iter().map(of).filter(exists).collect())
     }

@@ -108,7 +108,7 @@ impl Stream {
     }
 
     /// Keeps the frames of the newest publish that subscribers must get, and have not read. Returns whether the recorder's frames
-    /// are pinned: not after it has lost some, until it reads again.
+    /// are pinned. A recorder that has lost frames has none pinned until it reads again.
     pub(super) fn protect_unread(&mut self) -> bool {
         let serial = self.serial_behind().saturating_sub(1);
         let Some(last) = self.incarnations.back_mut() else {

@@ -77,7 +77,7 @@ impl Catalog {
         kept
     }
 
-    /// Judges `all` segments of a store. Those without `evidence` stay. The evidence must be older than the row: otherwise a
+    /// Judges `all` segments of a store. Those without `evidence` are gone, or wait for the next pass. The evidence must be older than the row: otherwise a
     /// segment that is adopted and claimed in between would seem to be claimed and deleted.
     #[must_use]
     pub fn verdicts(&self, all: &[Segment], evidence: &[(Segment, Evidence)]) -> Verdicts {
@@ -93,8 +93,12 @@ impl Catalog {
             segments
         };
         let removed = with(Verdict::Remove);
+        let judged = evidence
+            .iter()
+            .filter(|(segment, _)| garbage.binary_search(segment).is_ok());
+        let unjudged = garbage.len().saturating_sub(judged.count());
         Verdicts {
-            left: self.unplayed(all) - removed.len(),
+            left: (self.unplayed(all) - removed.len()).saturating_sub(unjudged),
             strays: with(Verdict::Adopt),
             removed,
         }

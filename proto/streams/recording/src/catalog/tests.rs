@@ -102,6 +102,10 @@ fn a_running_publish_begins_a_new_recording_after_a_deletion() {
         record(&mut catalog, &live[1..]);
         assert_eq!(played(&catalog, &[&live]), [9]);
         assert_eq!(catalog.garbage(live.clone()), live[..2]);
+        let has_ended = live
+            .iter()
+            .map(|segment| catalog.recording.has_ended(segment));
+        assert_eq!(Vec::from_iter(has_ended), [true, true, false]);
     }
 }
 

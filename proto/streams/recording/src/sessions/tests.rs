@@ -201,7 +201,7 @@ fn a_ticket_ends_after_its_time_or_after_many_others() {
     assert_eq!(tickets.clone().without(&[[1; 32]]), None);
     assert!(tickets.allows(&[0; 32], &[], end - 1));
     assert!(!tickets.allows(&[0; 32], &[], end) && !tickets.allows(&[1; 32], &[], NOW));
-    (1..=64).for_each(|it| tickets.add([it; 32], &[], NOW..end));
+    (1..=64).for_each(|byte| tickets.add([byte; 32], &[], NOW..end));
     assert!(!tickets.allows(&[0; 32], &[], NOW) && tickets.allows(&[1; 32], &[], NOW));
     assert_eq!(Tickets::decode(&tickets.encode()), Some(tickets));
 }

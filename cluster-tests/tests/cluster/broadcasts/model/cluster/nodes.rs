@@ -28,7 +28,7 @@ pub(super) const FAR_EDGE: usize = 1;
 pub(super) struct Nodes {
     pub(super) origins: Vec<Node>,
     pub(super) edges: Vec<Node>,
-    /// Before the only origin.
+    /// The valve in front of the only origin.
     valve: Option<Valve>,
     folder: TempDir,
 }

@@ -74,7 +74,7 @@ impl Reason {
             Self::Rehearsed | Self::Restored => true,
             Self::SentInPrivate(valid) => round.source != Source::Push && lacks_link(valid),
             Self::DestinationOff => round.source == Source::Push,
-            Self::NotRecorded => round.way.is_recording(),
+            Self::NotRecorded => round.way.gets_only_recordings(),
             // Another stream has taken the frames while they were public.
             Self::ChannelPrivate(valid) => is_direct && lacks_link(valid),
             Self::Hidden(_) | Self::Deleted => is_direct,

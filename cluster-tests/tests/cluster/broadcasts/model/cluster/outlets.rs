@@ -135,11 +135,9 @@ pub(super) struct Visit<'a> {
 }
 
 impl Way {
-    pub(super) const fn is_recording(self) -> bool {
-        matches!(
-            self,
-            Self::RecordingHls | Self::RecordingFile(_) | Self::RecordingRtmp
-        )
+    /// An RTMP player of a recording also gets the live stream: while nothing is recorded, and once it has caught up.
+    pub(super) const fn gets_only_recordings(self) -> bool {
+        matches!(self, Self::RecordingHls | Self::RecordingFile(_))
     }
 }
 
@@ -154,8 +152,7 @@ impl Visit<'_> {
             Way::Rtmpt => self.play("rtmp", ports.rtmpt, PlayStart::Live, got)?,
             Way::WebSocket => self.play("rtmp", ports.web_socket, PlayStart::Live, got)?,
             Way::Rtmfp => self.play("rtmfp", ports.plain, PlayStart::Live, got)?,
-            // A player that asks for second 0 gets the live stream while nothing is recorded.
-            Way::RecordingRtmp => self.play("rtmp", ports.plain, PlayStart::Recorded(0.01), got)?,
+            Way::RecordingRtmp => self.play("rtmp", ports.plain, PlayStart::Recorded(0.0), got)?,
             Way::Srt => {
                 let id = format!("#!::m=request,r=live/{name}?{query}");
                 let mut caller = Caller::call(ports.plain, &id, None).map_err(io::Error::other)?;
