@@ -62,12 +62,12 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
     }
     add(
         "Watch",
-        match settings.private {
-            true => format!("{page}, with a link from `selvage channel link new {name}`"),
-            false if channel.needs_key => {
-                format!("{page}, with a key: `selvage key list` shows the closed paths")
-            }
-            false => page,
+        if settings.private {
+            format!("{page}, with a link from `selvage channel link new {name}`")
+        } else if channel.needs_key {
+            format!("{page}, with a key: `selvage key list` shows the closed paths")
+        } else {
+            page
         },
     );
     if settings.private && settings.admit_tokens {

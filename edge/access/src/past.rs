@@ -12,7 +12,7 @@ impl Past {
         Self(settings.map(|settings| (settings, stream.clone())))
     }
 
-    /// The floor by the edge's present settings. Those are never older than the ones by which a grant was given.
+    /// The floor by the edge's present settings. Those settings are at least as new as the settings behind any grant.
     pub fn floor(&self) -> Floor {
         match &self.0 {
             Some((copy, stream)) => settings::past::floor(&copy.tables(), stream),

@@ -1,5 +1,5 @@
 //! Tells a thread when to review the grants of its clients, and lets the edge wait for those reviews. An edge confirms a change only
-//! after them, so no running viewer gets a frame that was sent after the operator's request has succeeded.
+//! after the reviews. So a viewer whom the change shuts out gets no frame that was sent after the operator's request has succeeded.
 
 use tokio::sync::{mpsc, oneshot, watch};
 

@@ -167,7 +167,7 @@ fn find(web: &Web, sender: &Sender, grant: &Grant<Play>) -> Result<Option<Found>
             secret: Some(secret),
             ..
         },
-    ) = current.filter(|it| node::clock::now_ms() < it.closes_ms)
+    ) = current.filter(|chat| node::clock::now_ms() < chat.closes_ms)
     else {
         return Ok(None);
     };

@@ -1,4 +1,4 @@
-//! Without any option, a guard keeps strangers out, and its absence does too.
+//! By default, a guard keeps strangers out, and they stay out after the guard is gone.
 
 use selvage_cluster_tests::lab::access::{SIGNING_SECRET, token};
 use selvage_cluster_tests::lab::raw::Raw;

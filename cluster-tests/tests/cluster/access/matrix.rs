@@ -244,7 +244,7 @@ fn allow(route: Route, setup: &MediaCluster, edge: &Edge, visitor: &Visitor) -> 
             "status 409",
             "being converted",
         ];
-        let is_early = |why: &str| early.iter().any(|it| why.contains(it));
+        let is_early = |why: &str| early.iter().any(|text| why.contains(text));
         opened
             .inspect_err(|why| assert!(is_early(why), "{route:?} refuses {visitor:?}: {why}"))
             .ok()

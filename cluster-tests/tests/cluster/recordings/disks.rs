@@ -176,7 +176,7 @@ impl Studio {
             &format!("all are told {code} with a disk that is {disk}"),
             PLAYER,
             || {
-                // The origin would slow a publisher down that is faster than real time.
+                // The origin would slow down a publisher that is faster than real time.
                 self.go_on(if disk == "slow" { 1 } else { 3 });
                 for (is_told, codes) in are_told.iter_mut().zip(self.streams.told().unwrap()) {
                     *is_told |= codes.contains(&code);

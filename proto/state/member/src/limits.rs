@@ -34,10 +34,10 @@ pub const SHARE_PARTS: u64 = 8;
 /// The least size of such a share.
 pub const SHARE_BYTES_MIN: u64 = 4 << 20;
 
-/// Bytes that an object takes in memory besides its slots, about.
+/// The approximate bytes that an object takes in memory besides its slots.
 pub const OBJECT_COST: usize = 512;
 
-/// Bytes that the session of a client takes in memory, about.
+/// The approximate bytes that the session of a client takes in memory.
 pub const SESSION_COST: usize = 256;
 
 /// Edges in one list of contacts: as many as one origin can have attached.

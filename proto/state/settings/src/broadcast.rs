@@ -172,7 +172,7 @@ pub fn interrupted(
         .keys::<Channel>("")
         .flat_map(str::parse::<ChannelName>);
     let started = tables.get::<Started>("").row;
-    // The row of a restored log has the former name for a moment, but that log is closed then.
+    // Just after a restore, the row `Started` still names the former log. The data is closed during that time.
     let log = started
         .filter(|_| !crate::closure::is_restored(tables))
         .map(|row| row.log);
@@ -243,7 +243,7 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
         let is_stored = |stored: &Broadcast| stored.log == row.log && stored.has_epoch(seen.epoch);
         row.first_epoch() == seen.epoch && !before.as_ref().is_some_and(is_stored)
     };
-    // An origin that hangs reports a rehearsal only after its end.
+    // An origin that hangs may report a rehearsal only after the rehearsal has ended.
     if let Some(first) = rows
         .last_mut()
         .filter(|row| seen.epoch < opening && is_new(row))

@@ -13,7 +13,7 @@ use crate::Refusal;
 use crate::issued::{self, Key};
 use crate::row::json_table;
 
-/// Paths that one transaction closes.
+/// The most paths that one transaction closes.
 const CLOSED_MAX: usize = 200;
 
 /// An application that has had a script, under its name. Edges refuse its clients while no origin has the script.
@@ -91,7 +91,7 @@ pub fn open(draft: &mut Draft<'_>, on: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Closes some paths whose valid keys a release up to 0.5.0 has issued. Returns whether there may be more.
+/// Closes the paths of valid keys from releases up to 0.5.0, a limited number per call. Returns whether paths remain.
 ///
 /// A key without a path closes nothing here. It names no stream as confidential, and would take every public channel off the air.
 pub fn close_for_earlier_keys(draft: &mut Draft<'_>, now: u64) -> bool {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::row::json_table;
 
-/// The last channel of a stream that has left a recording.
+/// A stream's last deleted channel, if that channel has left a recording.
 #[derive(Serialize, Deserialize)]
 struct FormerChannel {
     /// The end of its recording, in milliseconds since 1970.

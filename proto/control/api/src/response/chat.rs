@@ -43,16 +43,16 @@ impl Chat {
     /// The content of all pages of a chat.
     #[must_use]
     pub fn of(broadcast: u64, page: &chat::Page) -> Self {
-        let lines = page.lines().map(|it| ChatLine {
-            at_ms: it.at_ms,
-            name: it.name.clone(),
-            member: it.member.clone(),
-            moderator: it.is_moderator,
-            text: it.text.clone(),
+        let lines = page.lines().map(|line| ChatLine {
+            at_ms: line.at_ms,
+            name: line.name.clone(),
+            member: line.member.clone(),
+            moderator: line.is_moderator,
+            text: line.text.clone(),
         });
-        let polls = page.polls().map(|(it, votes)| Poll {
-            question: it.question.clone(),
-            options: it.options.clone(),
+        let polls = page.polls().map(|(poll, votes)| Poll {
+            question: poll.question.clone(),
+            options: poll.options.clone(),
             votes: votes.clone(),
         });
         Self {

@@ -64,7 +64,7 @@ impl Scheduler {
     }
 
     /// Whether a job of the rule would send out a rehearsal or a private channel. Only a stored push that names the stream has a
-    /// switch, by which an operator can choose the latter.
+    /// switch, by which an operator can let it send a private channel.
     pub(super) fn is_withheld(&self, rule: &About, path: &str) -> bool {
         let source = || self.catalog.source_of(path).map(|(_, source, _)| source);
         let is_in = |all: &BTreeSet<String>| {

@@ -101,7 +101,7 @@ fn of_two_concurrent_requests_that_contradict_each_other_one_has_a_conflict() {
         request::change(draft, &name(channel), change, NOW * 1_000).map(drop)
     }
     let create: Plan = |it| change(it, "b", &creation("b", false));
-    let delete: Plan = |it| change(it, "a", &super::deletion(Default::default()));
+    let delete: Plan = |draft| change(draft, "a", &super::deletion(Default::default()));
     let add_link: Plan = |it| {
         let (id, link) = ("1".to_owned(), Link::default());
         change(it, "a", &Change::AddLink { id, link })
