@@ -263,7 +263,7 @@ fn schemathesis_finds_no_response_that_contradicts_the_document() {
     // Schemathesis computes for more than a minute, and gets a quarter of a core beside other tests.
     let done = Process::spawn("schemathesis", &python).wait(PLAYER * 12);
     assert!(
-        done.status.success() && done.stdout.contains("Tested: 83"),
+        done.status.success() && done.stdout.contains("Tested: 88"),
         "{}{}",
         done.stdout,
         done.stderr
