@@ -154,7 +154,7 @@ async fn run(command: &Command) -> Result<(), Failure> {
             admin.print(&issued.json, &format!("{}\n", issued.key))?;
             if let Some(SrtKey { key, passphrase }) = issued.srt.as_ref().filter(|_| !admin.json) {
                 say(&format!(
-                    "An SRT encoder uses {key} in place of the key, with the passphrase {passphrase}"
+                    "If the key may publish, an SRT encoder uses {key} in its place, with the passphrase {passphrase}"
                 ));
             }
             Ok(())

@@ -164,7 +164,7 @@ impl Review {
         self.channels.iter().map(move |channel| {
             let who = if channel.summary.settings.private {
                 "private: viewers with a link"
-            } else if is_unruled && channel.needs_key {
+            } else if is_unruled && channel.summary.needs_key {
                 "viewers with a key"
             } else if is_unruled {
                 "public: everybody"

@@ -64,7 +64,7 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
         "Watch",
         if settings.private {
             format!("{page}, with a link from `selvage channel link new {name}`")
-        } else if channel.needs_key {
+        } else if channel.summary.needs_key {
             format!("{page}, with a key: `selvage key list` shows the closed paths")
         } else {
             page
@@ -228,6 +228,8 @@ fn state(it: &ChannelSummary) -> &'static str {
 const fn access(it: &ChannelSummary) -> &'static str {
     if it.settings.private {
         "private"
+    } else if it.needs_key {
+        "key"
     } else {
         "public"
     }

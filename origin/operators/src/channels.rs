@@ -380,7 +380,13 @@ impl Channels {
 
     fn view<'a>(&self, name: &'a ChannelName, row: &'a Channel) -> View<'a> {
         let record = self.recorder.is_listed(&name.stream());
-        View { name, row, record }
+        let needs_key = settings::guard::needs_key(&self.raft.tables(), name);
+        View {
+            name,
+            row,
+            record,
+            needs_key,
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use model::{InstanceName, StreamKey, VhostName};
 use crate::Pattern;
 
 /// The application of all channels.
-const APP: &str = "live";
+pub const APP: &str = "live";
 
 /// Characters of a name. The names of a channel's rules begin with it, and have at most 64.
 const NAME_MAX: usize = 40;

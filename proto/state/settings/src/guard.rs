@@ -4,12 +4,14 @@
 use std::collections::BTreeMap;
 
 use access::Verb;
+use access::channel::{APP, ChannelName};
 use access::closed_paths::{self, OPEN_BY_DEFAULT};
 use ledger::limits::KEYS_MAX;
 use ledger::tables::{Draft, Tables};
 use serde::{Deserialize, Serialize};
 
 use crate::Refusal;
+use crate::channel::Channel;
 use crate::issued::{self, Key};
 use crate::row::json_table;
 
@@ -66,6 +68,12 @@ pub(crate) fn close(draft: &mut Draft<'_>, key: &Key) -> Result<(), Refusal> {
     if may == 0 {
         return Ok(());
     }
+    // Other commands take the name of a channel, but here that name would close an application and leave the channel open.
+    if may & issued::PLAY != 0 && key.on != APP && draft.get::<Channel>(&key.on).is_some() {
+        return Err(Refusal::Refused(format!(
+            "{on} is a channel: write {APP}/{on} for its stream, or {on}/ for the application of that name"
+        )));
+    }
     let before = draft.get::<ClosedPath>(&on);
     if before.is_none() && draft.peek().keys::<ClosedPath>("").count() >= KEYS_MAX {
         return Err(Refusal::Refused(format!(
@@ -112,11 +120,17 @@ pub fn close_for_earlier_keys(draft: &mut Draft<'_>, now: u64) -> bool {
     paths.len() > CLOSED_MAX
 }
 
-/// Whether a key has closed the stream with this path to viewers without a key.
+/// Whether a key has closed a channel's stream to viewers without a key.
 #[must_use]
-pub fn needs_key(tables: &Tables, path: &str) -> bool {
-    let mut rows = tables.rows::<ClosedPath>();
-    rows.any(|(on, row)| row.may & issued::PLAY != 0 && closed_paths::has_stream(on, path))
+pub fn needs_key(tables: &Tables, channel: &ChannelName) -> bool {
+    // A site may have thousands of closed paths, and most of them name another stream.
+    let may_fit =
+        |on: &&str| !on.contains('/') || on.contains('*') || on.contains(channel.as_str());
+    let closes = |on: &str| {
+        let row = tables.get::<ClosedPath>(on).row.unwrap_or_default();
+        row.may & issued::PLAY != 0 && closed_paths::has_stream(on, &channel.path())
+    };
+    tables.keys::<ClosedPath>("").filter(may_fit).any(closes)
 }
 
 fn row_key(on: &str) -> String {

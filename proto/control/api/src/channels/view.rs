@@ -18,6 +18,8 @@ pub struct View<'a> {
     pub row: &'a Channel,
     /// Whether broadcasts are recorded.
     pub record: bool,
+    /// See [`settings::guard::needs_key`].
+    pub needs_key: bool,
 }
 
 impl View<'_> {
@@ -34,6 +36,7 @@ impl View<'_> {
             created: row.created,
             settings: row.settings.clone(),
             record: self.record,
+            needs_key: self.needs_key,
             poster: row.poster.as_ref().map(poster::show),
             live: on_air.is_some(),
             viewers: on_air.as_ref().map_or(0, |it| it.viewers),
@@ -59,7 +62,6 @@ impl View<'_> {
             .row
             .stream_key(tables, self.name, now)
             .map(|it| it.name);
-        shown.needs_key = settings::guard::needs_key(tables, &self.name.path());
         shown.picture = self.row.picture.as_ref().map(poster::show);
         shown.destinations = rules.destinations;
         shown.camera = rules.camera;

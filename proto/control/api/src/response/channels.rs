@@ -30,6 +30,8 @@ pub struct ChannelSummary {
     pub settings: Settings,
     /// Broadcasts are recorded.
     pub record: bool,
+    /// A key for `play` has closed the channel's stream to viewers without a key, unless an access rule lists that action.
+    pub needs_key: bool,
     pub poster: Option<Poster>,
     /// Something is on air, which may be the fallback: see `source`.
     pub live: bool,
@@ -48,8 +50,6 @@ pub struct Channel {
     pub summary: ChannelSummary,
     /// The name of its stream key.
     pub key_name: Option<String>,
-    /// A key for `play` has closed the channel's stream to viewers without a key, unless an access rule lists that action.
-    pub needs_key: bool,
     /// Applies if `keep_seconds` is null. 0 keeps recordings.
     pub configured_keep_seconds: u64,
     /// The picture for the fallback.

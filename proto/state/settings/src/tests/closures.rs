@@ -84,10 +84,32 @@ fn a_key_of_an_earlier_release_closes_its_path_until_an_operator_opens_it() {
     let converted = |log: &mut Log| {
         log.transact(|draft| Ok(guard::close_for_earlier_keys(draft, 10)))
             .unwrap();
-        ["live/club", "live/expired"].map(|path| guard::needs_key(log.tables(), path))
+        ["club", "expired"].map(|channel| guard::needs_key(log.tables(), &super::name(channel)))
     };
     assert_eq!(converted(&mut log), [true, false]);
     log.transact(|draft| guard::open(draft, "live/club"))
         .unwrap();
     assert_eq!(converted(&mut log), [false, false]);
+}
+
+#[test]
+fn a_key_for_play_does_not_take_the_name_of_a_channel_for_an_application() {
+    use crate::key::{self, Key, Named, PLAY};
+
+    let mut log = Log::migrated();
+    log.create("club", false);
+    let is_issued = ["club", "club/", "live/club"].map(|on| {
+        let key = Key {
+            may: PLAY,
+            on: on.to_owned(),
+            ..Key::default()
+        };
+        let change = key::Change::Issue(Named {
+            name: "k".to_owned(),
+            key,
+        });
+        log.transact(|draft| key::change(draft, &change, 10))
+            .is_ok()
+    });
+    assert_eq!(is_issued, [false, true, true]);
 }
