@@ -101,16 +101,14 @@ pub fn open(draft: &mut Draft<'_>, on: &str) -> Result<(), Refusal> {
 
 /// Closes the paths of valid keys from releases up to 0.5.0, a limited number per call. Returns whether paths remain.
 ///
-/// A key without a path closes nothing here. It names no stream as confidential, and would take every public channel off the air.
+/// Only a key that names a path and allows nothing but open actions was meant to keep others out. Another key had a use on an open
+/// server, so closing its path would take public channels off the air.
 pub fn close_for_earlier_keys(draft: &mut Draft<'_>, now: u64) -> bool {
     let mut paths = BTreeMap::<String, u32>::new();
     for key in issued::separate(draft.peek()).map(|named| named.key) {
-        let (on, may) = (row_key(&key.on), key.may & issued::bits(&OPEN_BY_DEFAULT));
-        if may != 0
-            && !on.is_empty()
-            && key.is_valid(now)
-            && draft.peek().get::<ClosedPath>(&on).row.is_none()
-        {
+        let (on, may) = (row_key(&key.on), key.may);
+        let was_meant = !on.is_empty() && may & !issued::bits(&OPEN_BY_DEFAULT) == 0;
+        if was_meant && key.is_valid(now) && draft.peek().get::<ClosedPath>(&on).row.is_none() {
             *paths.entry(on).or_default() |= may;
         }
     }

@@ -62,12 +62,16 @@ fn a_guard_is_not_forgotten_while_an_edge_has_it() {
 #[test]
 fn a_key_of_an_earlier_release_closes_its_path_until_an_operator_opens_it() {
     use crate::guard;
-    use crate::key::{Key, PLAY};
+    use crate::key::{Key, PLAY, PUBLISH};
 
     let mut log = Log::migrated();
     let issue = |draft: &mut crate::Draft<'_>| {
-        for (name, until) in [("club", None), ("expired", Some(5))] {
-            let (may, on) = (PLAY, format!("live/{name}"));
+        for (name, may, until) in [
+            ("club", PLAY, None),
+            ("expired", PLAY, Some(5)),
+            ("studio", PLAY | PUBLISH, None),
+        ] {
+            let on = format!("live/{name}");
             draft.put(
                 name,
                 Some(&Key {
@@ -84,12 +88,13 @@ fn a_key_of_an_earlier_release_closes_its_path_until_an_operator_opens_it() {
     let converted = |log: &mut Log| {
         log.transact(|draft| Ok(guard::close_for_earlier_keys(draft, 10)))
             .unwrap();
-        ["club", "expired"].map(|channel| guard::needs_key(log.tables(), &super::name(channel)))
+        ["club", "expired", "studio"]
+            .map(|channel| guard::needs_key(log.tables(), &super::name(channel)))
     };
-    assert_eq!(converted(&mut log), [true, false]);
+    assert_eq!(converted(&mut log), [true, false, false]);
     log.transact(|draft| guard::open(draft, "live/club"))
         .unwrap();
-    assert_eq!(converted(&mut log), [false, false]);
+    assert_eq!(converted(&mut log), [false; 3]);
 }
 
 #[test]
