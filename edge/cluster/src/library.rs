@@ -172,8 +172,14 @@ impl Library {
             // The task keeps the permit if the viewer leaves: the origin goes on reading.
             let (library, reserved) = (self.clone(), reserved.clone());
             self.run(async move {
-                let (key, _, segment) = &place;
-                let fetch = async { Ok(library.reader(key).content(key, segment).await?) };
+                let (key, generation, segment) = &place;
+                let fetch = async {
+                    Ok(library
+                        .reader(key)
+                        .since(*generation)
+                        .content(key, segment)
+                        .await?)
+                };
                 library
                     .0
                     .segments

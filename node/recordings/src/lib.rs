@@ -19,6 +19,7 @@ mod reading;
 use std::time::Duration;
 
 use fabric::v1::recordings_client::RecordingsClient;
+use model::LogIndex;
 use node::origins::Origin;
 
 pub use self::asking::Wanted;
@@ -35,6 +36,8 @@ const OTHERS_TIMEOUT_FOR_VIEWERS: Duration = Duration::from_millis(250);
 pub struct Reader {
     origins: Vec<Origin>,
     others_timeout: Duration,
+    /// See [`Self::since`].
+    generation: LogIndex,
 }
 
 impl Reader {
@@ -44,6 +47,7 @@ impl Reader {
         Self {
             origins,
             others_timeout: OTHERS_TIMEOUT,
+            generation: LogIndex(0),
         }
     }
 
@@ -53,7 +57,15 @@ impl Reader {
         Self {
             origins,
             others_timeout: OTHERS_TIMEOUT_FOR_VIEWERS,
+            generation: LogIndex(0),
         }
+    }
+
+    /// Takes segments only from origins that know the deletion in this entry of the Raft log.
+    #[must_use]
+    pub const fn since(mut self, generation: LogIndex) -> Self {
+        self.generation = generation;
+        self
     }
 }
 

@@ -54,7 +54,7 @@ impl Reader {
                 return Err(worst);
             }
             // Origins compete only until one responds, because a viewer has paid for one copy.
-            let ask = |origin| boxed(open(origin, key, segment));
+            let ask = |origin| boxed(open(origin, key, segment, self.generation.0));
             let mut responses = ask_any(self.origins.clone(), SEGMENT_TIMEOUT, ask);
             while let Some(response) = responses.next().await {
                 let file = async { receive(response?, segment).await };
@@ -90,17 +90,19 @@ pub async fn read_from(
     key: &StreamKey,
     segment: &Segment,
 ) -> Result<BytesMut, Status> {
-    receive(open(origin, key, segment).await?, segment).await
+    receive(open(origin, key, segment, 0).await?, segment).await
 }
 
 async fn open(
     origin: Origin,
     key: &StreamKey,
     segment: &Segment,
+    generation: u64,
 ) -> Result<Streaming<SegmentData>, Status> {
     let query = SegmentQuery {
         key: Some(key.into()),
         segment: segment.to_string(),
+        generation,
         ..SegmentQuery::default()
     };
     Ok(client(origin).read(query).await?.into_inner())

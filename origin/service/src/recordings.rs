@@ -241,7 +241,12 @@ impl Recordings for Service {
         request: Request<SegmentQuery>,
     ) -> Result<Response<Self::ReadStream>, Status> {
         let query = request.into_inner();
+        let generation = query.generation;
         let (key, segment) = segment(query)?;
+        // An origin that has just returned may have missed the deletion of this segment.
+        if settings::erasure::generation(&self.raft.tables(), &key).0 < generation {
+            self.raft.barrier().await?;
+        }
         let place = self.reads.clone().acquire_owned().await;
         let vod = match self.recorder.vod_files() {
             Some(vod_files) => vod_files.read(&key, segment).await,

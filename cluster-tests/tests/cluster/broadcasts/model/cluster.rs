@@ -155,7 +155,10 @@ impl World {
             self.api(),
             json!({"name": "choir", "record": true, "private": is_private, "rehearsal": is_rehearsal}),
         );
-        self.key = text(&must(&api, &format!("POST /channels {channel}"))["key"]);
+        // A creation that an edge confirms too late has taken effect, but its response lacks the key.
+        let created = decide(&api, &format!("POST /channels {channel}"));
+        let keyed = created.unwrap_or_else(|| must(&api, "POST /channels/choir/key {}"));
+        self.key = text(&keyed["key"]);
         self.preview = format!(
             "key={}",
             text(&must(&api, "POST /channels/choir/preview {}")["key"])
