@@ -144,12 +144,16 @@ pub(super) fn gap(timeouts: Timeouts) {
         let x264 = format!("-c:v libx264 -preset ultrafast -g {}", 2 * rate);
         let file = encoded(&format!("gray-{rate}-fps"), &format!("{input} {x264}"));
         let mut early = tags(&fs::read(file).unwrap());
-        let late = early.split_off(20 * rate);
+        let mut late = early.split_off(8 * rate);
+        // A publisher that is 15 s ahead of real time would wait for the origin, and lose nothing.
+        for tag in &mut late {
+            tag.time = 8_000 + tag.time.saturating_sub(8_000) / 20;
+        }
         let mut publisher = NetStream::connect(edge);
         publisher.raw.publish(publisher.stream, name).unwrap();
         send(&mut publisher, &early);
         scene.api.until(&format!("/recordings/live/{name}"), |it| {
-            it["seconds"].as_u64() >= Some(12)
+            it["seconds"].as_u64() >= Some(4)
         });
         (publisher, late)
     });
