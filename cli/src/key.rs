@@ -227,12 +227,12 @@ fn hint(
     }
     let stream = example_stream(on);
     let (app, name) = stream.split_once('/').unwrap_or(("live", "NAME"));
-    let label = if is_publisher {
-        format!("OBS     server  {server}/{app}    stream key  {name}?key={key}\nOthers")
+    let obs = if is_publisher {
+        format!("OBS     server  {server}/{app}    stream key  {name}?key={key}\n")
     } else {
-        "URL".to_owned()
+        String::new()
     };
-    format!("{label}  {server}/{stream}?key={key}\nIt is not shown again.")
+    format!("{obs}Others  {server}/{stream}?key={key}\nIt is not shown again.")
 }
 
 /// A stream that a key covers.

@@ -95,7 +95,7 @@ pub(crate) enum Command {
         #[command(flatten)]
         admin: Admin,
     },
-    /// Delete the recordings of all broadcasts of a stream. If the stream is live, a new recording begins at its next key frame.
+    /// Delete the recordings of all broadcasts of a stream. If the stream is live, a new recording begins within a few seconds.
     Delete {
         /// Channel, such as main, or stream, such as live/a.
         #[arg(value_parser = stream_path)]

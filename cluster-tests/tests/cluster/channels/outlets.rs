@@ -253,7 +253,8 @@ fn deleting_a_recording_on_air_leaves_no_frame_that_was_sent_before() {
                 .into_iter()
                 .min()
         });
-        let expected = sent..=resumed + 2 * RATE;
+        // The new recording begins with a segment of HLS. The first such boundary comes 4 s into a publish without audio.
+        let expected = sent..=resumed + 3 * RATE;
         assert!(expected.contains(&first.number), "{first:?} {expected:?}");
     }
 }
