@@ -223,7 +223,15 @@ mod needs_system {
             console.log("opened");
             await Promise.all(pages.map((page) => shows(page, 160)));
             console.log("converted");
-            await shows(pages[0], 128);"#
+            await shows(pages[0], 128).catch(async (error) => {{
+              console.error(await pages[0].evaluate(() => {{
+                const {{ currentTime, readyState, videoWidth, paused, buffered, error }} = document.querySelector("video");
+                const ranges = Array.from({{ length: buffered.length }}, (_, index) => [buffered.start(index), buffered.end(index)]);
+                const loaded = performance.getEntriesByType("resource").slice(-25).map((entry) => `${{entry.responseStatus}} ${{entry.name}}`);
+                return JSON.stringify({{ currentTime, readyState, videoWidth, paused, ranges, error: error?.message, text: document.body.innerText, loaded }});
+              }}));
+              throw error;
+            }});"#
         );
         let mut browser = browse(&script);
         until_said(&mut browser, "opened");
