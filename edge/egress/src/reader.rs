@@ -226,6 +226,26 @@ impl Reader {
         }
     }
 
+    /// If the publish began before this entry of the Raft log, waits until a new reader would get no frame that has arrived so far.
+    pub async fn until_key_frame_after(&self, entry: model::Epoch) {
+        let mut changed = self.feed.shared.changed.subscribe();
+        let look = |find: fn(&Backlog) -> Option<Position>| {
+            self.feed
+                .shared
+                .state
+                .lock()
+                .backlog
+                .as_ref()
+                .and_then(find)
+        };
+        let Some(head) = look(Backlog::head).filter(|head| head.epoch < entry) else {
+            return;
+        };
+        while look(Backlog::join_point).is_some_and(|key| key <= head)
+            && changed.changed().await.is_ok()
+        {}
+    }
+
     /// Waits for the next frame or change. Cancel safe.
     pub async fn next(&mut self) -> Next {
         loop {

@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use jobs::endpoint::Scheme;
 use jobs::push::Feed;
 use jobs::wire::{Failure, State};
-use model::{Frame, MediaTime};
+use model::{Epoch, Frame, MediaTime};
 use problems::job::Unsent;
+use settings::channel::{Channel, ChannelName};
 use tokio::time::timeout;
 
 use super::job::{Attempt, Job};
@@ -18,6 +19,9 @@ use edge_access::{Grant, Outlet, Play};
 
 /// How long a push waits for a rendition of a stream that is live.
 const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Default encoders send a key frame every 10 s.
+const KEY_FRAME_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The [`Feed`] of one attempt, with its clock.
 struct Frames {
@@ -77,6 +81,20 @@ async fn push(job: &Job, grant: &Grant<Play>) -> Result<(), Failure> {
     }
     job.set_publish(waiting.publish());
     job.enter(State::Connecting);
+    // The newest key frame may be from before an operator added the destination or turned it on. If the channel's last change opened
+    // the stream, the floor already excludes that key frame.
+    let changed = ChannelName::of(&job.stream).map(|name| {
+        job.context
+            .gate
+            .settings()
+            .get::<Channel>(name.as_str())
+            .version
+    });
+    let changed = changed.map(|version| Epoch(version.0));
+    if let Some(entry) = changed.filter(|entry| *entry != grant.past().floor().opening) {
+        let _lacks_key_frames =
+            timeout(KEY_FRAME_TIMEOUT, waiting.until_key_frame_after(entry)).await;
+    }
     job.confirm().await?;
     if endpoint.scheme == Scheme::Srt {
         let link = Link::open(job, endpoint).await?;

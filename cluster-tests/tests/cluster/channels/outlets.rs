@@ -114,8 +114,17 @@ fn going_private_stops_destinations_and_rules_until_a_destination_is_turned_on()
     let has_private = |viewer| watched(viewer).iter().any(|frame| frame.number > public);
     encoder.go_on(2 * RATE);
     assert!(!has_private(copy));
+    until("the encoder is between two key frames", SOON, || {
+        encoder.count() % RATE == 2
+    });
+    let off = public + 1..encoder.confirm().unwrap();
     api.must(r#"POST /channels/main/destinations/copy {"on":true}"#);
     until("the destination is on", SOON, || has_private(copy));
+    let frames = watched(copy);
+    assert!(
+        !frames.iter().any(|frame| off.contains(&frame.number)),
+        "{frames:?}"
+    );
     assert!(!has_private(other));
 }
 
