@@ -8,7 +8,7 @@ use selvage_cluster_tests::lab::netstream::NetStream;
 use selvage_cluster_tests::lab::numbered::{FrameId, Manual, frames_in, frames_of, watched};
 use selvage_cluster_tests::lab::raw::amf::Amf;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
-use selvage_cluster_tests::lab::{Api, Cluster, SOON, Viewer, ports, until, until_some};
+use selvage_cluster_tests::lab::{Api, Cluster, PLAYER, SOON, Viewer, ports, until, until_some};
 
 use super::{
     RECORDING, create, frames_at, live_frames, live_segments, segments, send, until_off_air,
@@ -157,6 +157,38 @@ fn a_deleted_broadcast_leaves_an_edge_whose_connections_are_refused() {
 #[test]
 fn a_deleted_recording_leaves_an_edge_whose_connections_hang() {
     check(ERASE, Flow::Blocked, 0);
+}
+
+#[test]
+fn an_encoders_edge_that_returns_does_not_complete_a_deleted_recording() {
+    let cached = Cached::start();
+    let (api, near, far) = (&cached.api, cached.near.addr, cached.far.addr);
+    api.must(ERASE);
+    let mut encoder = Manual::publish(far, "choir");
+    // These frames fill no segment, so no store lists them.
+    send(&mut encoder, (near, ""), 2, 0..5);
+    api.until("/broadcasts?stream=live/choir", |listed| {
+        listed.to_string().contains("on_air")
+    });
+    cached.valve.set(Flow::Blocked);
+    encoder.send(2, 5..40);
+    until("the deletion is decided", PLAYER, || {
+        [200, 404].contains(&api.ask(ERASE).0)
+    });
+
+    cached.valve.set(Flow::Open);
+    let mut next = 40;
+    until("the recording has new frames", PLAYER, || {
+        encoder.send(2, next..next + 10);
+        next += 10;
+        frames_at(near, ".flv")
+            .iter()
+            .any(|frame| frame.number >= 40)
+    });
+    encoder.finish();
+    until_off_air(api);
+    let frames = frames_at(near, ".flv");
+    assert!(frames.iter().all(|frame| frame.number >= 40), "{frames:?}");
 }
 
 #[test]

@@ -92,7 +92,8 @@ impl Edits {
             let outline = gathered.as_ref().map(Listing::outline).unwrap_or_default();
             let found = outline.timeline(&row.catalog).segments();
             segments = found.max((is_listed || kept.is_some_and(|kept| kept.is_recorded)).into());
-            if segments > 0 || !is_all {
+            let is_sent_later = reach == Reach::AllFrames && running::may_send(draft.peek(), key);
+            if segments > 0 || !is_all || is_sent_later {
                 let kept = kept.filter(|kept| Some(kept.from.epoch) == row.live);
                 let kept = kept.map_or(0, |kept| kept.from.seq);
                 row.catalog.adopt(stored(), false);

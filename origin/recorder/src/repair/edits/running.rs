@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use ledger::tables::Tables;
 use model::{Position, StreamKey};
 use recording::broadcast::Presence;
 use settings::{Draft, broadcast, past};
@@ -29,6 +30,12 @@ pub(super) struct Kept {
     pub(super) from: Position,
     /// The earlier frames are being recorded, even if no store lists them yet.
     pub(super) is_recorded: bool,
+}
+
+/// Whether an edge may still send frames that the encoder has sent so far. A cut-off edge does so when it returns, although the Raft log
+/// has given up its publish.
+pub(super) fn may_send(tables: &Tables, key: &StreamKey) -> bool {
+    broadcast::newest(tables, key).is_some_and(|row| row.presence != Presence::Left)
 }
 
 /// Closes the [past](settings::past) of the stream's encoder, and waits for its first open frame. `None` if no encoder is affected.
