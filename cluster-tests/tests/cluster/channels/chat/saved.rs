@@ -77,5 +77,10 @@ fn a_long_chat_is_whole_after_a_dead_origin_a_damaged_file_and_its_end() {
     assert!(counts[0] > 2 && counts == [counts[0]; 3], "{counts:?}");
 
     show.api().must("DELETE /channels/main");
-    assert_eq!(pages(&show.site.origins[0]), [] as [PathBuf; 0]);
+    // The edge chooses the origin that answers. That origin removes its files at once.
+    let (origins, is_clean) = (&show.site.origins, |origin: &Node| pages(origin).is_empty());
+    assert!(origins.iter().any(is_clean));
+    until("the other origins remove their files", SWEPT, || {
+        origins.iter().all(is_clean)
+    });
 }
