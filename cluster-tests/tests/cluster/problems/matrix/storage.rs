@@ -152,8 +152,9 @@ pub(super) fn gap(timeouts: Timeouts) {
         let mut publisher = NetStream::connect(edge);
         publisher.raw.publish(publisher.stream, name).unwrap();
         send(&mut publisher, &early);
+        // Eight seconds may complete only the first segment.
         scene.api.until(&format!("/recordings/live/{name}"), |it| {
-            it["seconds"].as_u64() >= Some(4)
+            it["seconds"].as_u64() >= Some(2)
         });
         (publisher, late)
     });
