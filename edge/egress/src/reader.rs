@@ -226,7 +226,8 @@ impl Reader {
         }
     }
 
-    /// If the publish began before this entry of the Raft log, waits until a new reader would get no frame that has arrived so far.
+    /// Waits for the stream's next key frame, so that a new reader gets none of the frames that have arrived so far. Returns at once if
+    /// the publish began at or after `entry` of the Raft log.
     pub async fn until_key_frame_after(&self, entry: model::Epoch) {
         let mut changed = self.feed.shared.changed.subscribe();
         let look = |find: fn(&Backlog) -> Option<Position>| {

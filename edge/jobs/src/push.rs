@@ -20,7 +20,7 @@ use edge_access::{Grant, Outlet, Play};
 /// How long a push waits for a rendition of a stream that is live.
 const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Default encoders send a key frame every 10 s.
+/// How long a push waits for the next key frame. With its defaults, x264 sends one every 10 s at 25 frames per second.
 const KEY_FRAME_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The [`Feed`] of one attempt, with its clock.

@@ -165,7 +165,7 @@ fn an_encoders_edge_that_returns_does_not_complete_a_deleted_recording() {
     let (api, near, far) = (&cached.api, cached.near.addr, cached.far.addr);
     api.must(ERASE);
     let mut encoder = Manual::publish(far, "choir");
-    // These frames fill no segment, so no store lists them.
+    // Five frames complete no segment, so the deletion finds nothing in the stores.
     send(&mut encoder, (near, ""), 2, 0..5);
     api.until("/broadcasts?stream=live/choir", |listed| {
         listed.to_string().contains("on_air")

@@ -77,7 +77,7 @@ fn a_long_chat_is_whole_after_a_dead_origin_a_damaged_file_and_its_end() {
     assert!(counts[0] > 2 && counts == [counts[0]; 3], "{counts:?}");
 
     show.api().must("DELETE /channels/main");
-    // The edge chooses the origin that answers. That origin removes its files at once.
+    // Any origin may have handled the deletion. That origin removes the chat's files at once, and the others at their next sweep.
     let (origins, is_clean) = (&show.site.origins, |origin: &Node| pages(origin).is_empty());
     assert!(origins.iter().any(is_clean));
     until("the other origins remove their files", SWEPT, || {

@@ -152,7 +152,7 @@ pub(super) fn gap(timeouts: Timeouts) {
         let mut publisher = NetStream::connect(edge);
         publisher.raw.publish(publisher.stream, name).unwrap();
         send(&mut publisher, &early);
-        // Eight seconds may complete only the first segment.
+        // The eight seconds in `early` may complete only one segment, which may be as short as 2 s.
         scene.api.until(&format!("/recordings/live/{name}"), |it| {
             it["seconds"].as_u64() >= Some(2)
         });
