@@ -39,6 +39,7 @@ pub(super) fn edge_in(folder: &Path) -> Result<Command, Failure> {
 pub(super) struct Link<'a> {
     folder: &'a Path,
     addr: SocketAddr,
+    admin: SocketAddr,
 }
 
 /// Starts a server. It is killed on drop.
@@ -81,10 +82,32 @@ pub(super) async fn origin<'a>(
 ) -> Result<(Child, Link<'a>), Failure> {
     let mut command = origin_in(folder)?;
     command.args(["--listen", "127.0.0.1:0", "--http", "127.0.0.1:0"]);
+    command.env("SELVAGE_ADMIN__LISTEN", "127.0.0.1:0");
     command.envs(variables.iter().copied());
     let mut origin = spawn(command)?;
-    let addr = listening(&mut origin, "grpc").await?;
-    Ok((origin, Link { folder, addr }))
+    let [addr, admin] = listening_for(&mut origin, ["grpc", "admin"]).await?;
+    Ok((
+        origin,
+        Link {
+            folder,
+            addr,
+            admin,
+        },
+    ))
+}
+
+/// Makes an FLV file the recording of a stream.
+pub(super) async fn import(origin: Link<'_>, file: &Path, stream: &str) -> Result<(), Failure> {
+    let mut command = Command::new(this_program()?);
+    command.args(["record", "import"]).arg(file).arg(stream);
+    command.args(["--admin", &origin.admin.to_string()]);
+    let done = command.current_dir(origin.folder).output().await;
+    let done = done.map_err(|source| Failure::here("cannot start this program", source))?;
+    let why = || String::from_utf8_lossy(&done.stderr).trim().to_owned();
+    done.status
+        .success()
+        .then_some(())
+        .ok_or_else(|| Failure::Ended(why()))
 }
 
 /// Starts an edge with these variables. Returns it with its address for a protocol.
@@ -106,22 +129,31 @@ pub(super) async fn edge(
 
 /// The address that a server announces for `what`.
 pub(super) async fn listening(server: &mut Child, what: &str) -> Result<SocketAddr, Failure> {
+    listening_for(server, [what]).await.map(|[addr]| addr)
+}
+
+/// The addresses of several listeners, in the order in which the server announces them.
+async fn listening_for<const N: usize>(
+    server: &mut Child,
+    all: [&str; N],
+) -> Result<[SocketAddr; N], Failure> {
     let stdout = server.stdout.take();
     let wait = async {
-        let mut lines = BufReader::new(stdout?).lines();
-        loop {
+        let (mut lines, mut addrs) = (BufReader::new(stdout?).lines(), Vec::new());
+        while let Some(what) = all.get(addrs.len()) {
             let line = lines.next_line().await.ok()??;
             if let Some(listening) = Listening::parse(&line)
-                && listening.what == what
+                && listening.what == *what
             {
-                return listening.addr.parse().ok();
+                addrs.push(listening.addr.parse().ok()?);
             }
         }
+        addrs.try_into().ok()
     };
-    let addr = timeout(PATIENCE, wait).await.ok().flatten();
-    addr.ok_or_else(|| {
+    let addrs = timeout(PATIENCE, wait).await.ok().flatten();
+    addrs.ok_or_else(|| {
         Failure::here(
-            format!("a server does not listen for {what}"),
+            format!("a server does not listen for {}", all.join(" and ")),
             std::io::ErrorKind::TimedOut.into(),
         )
     })

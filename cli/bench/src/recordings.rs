@@ -62,9 +62,6 @@ recording, so it comes from the disk. The default recording has 2 GB.";
 /// Players do not reach the end of the recording.
 const REST: u64 = 90;
 
-/// Bytes that an origin with a slow disk verifies.
-const VERIFIED_PER_SECOND: u64 = 20_000_000;
-
 /// An origin with a recording, and an edge.
 struct Servers {
     addr: SocketAddr,
@@ -103,7 +100,6 @@ async fn run(flags: &Flags) -> Result<(), Failure> {
     ));
     for minutes in &flags.minutes {
         let mut servers = Servers::start(flags, minutes * 60).await?;
-        servers.until_verified().await;
         wait(flags, minutes * 60, &servers).await?;
         if flags.players > 0 {
             compare(flags, minutes * 60, &servers).await?;
@@ -121,11 +117,15 @@ impl Servers {
         };
         let folder = folder.map_err(|source| Failure::here("cannot make a folder", source))?;
         let recordings = folder.path().join("recordings");
-        let film = Film::write(&recordings, &stream::name(0), seconds, flags.bitrate)
-            .map_err(|source| Failure::here("cannot write the recording", source))?;
         let variables = [("SELVAGE_RECORD__FOLDER", &*recordings.to_string_lossy())];
         let (origin, link) = processes::origin(folder.path(), &variables).await?;
         let (edge, addr) = processes::edge("edge-0", link, "rtmp", &[]).await?;
+        let (file, name) = (folder.path().join("film.flv"), stream::name(0));
+        let failed = |source| Failure::here("cannot write the recording", source);
+        film::write(&file, seconds, flags.bitrate).map_err(failed)?;
+        processes::import(link, &file, &format!("live/{name}")).await?;
+        std::fs::remove_file(file).map_err(failed)?;
+        let film = Film::find(&recordings, &name).map_err(failed)?;
         Ok(Self {
             addr,
             edge,
@@ -133,21 +133,6 @@ impl Servers {
             film,
             _folder: folder,
         })
-    }
-
-    /// An origin verifies files that it has not written itself, once. That work is no cost of the players.
-    async fn until_verified(&self) {
-        let read = || self.origin.id().and_then(usage::read_bytes);
-        let until =
-            Instant::now() + Duration::from_secs(10 + self.film.bytes / VERIFIED_PER_SECOND);
-        while read().is_none_or(|bytes| bytes < self.film.bytes) {
-            if Instant::now() >= until {
-                return print(
-                    "the origin may still be verifying the recording, which adds to the results\n",
-                );
-            }
-            sleep(Duration::from_millis(100)).await;
-        }
     }
 
     /// The CPU time of both processes.
@@ -190,7 +175,7 @@ async fn wait(flags: &Flags, seconds: u64, servers: &Servers) -> Result<(), Fail
         "{:>8} {:>6} {:>7} {:>10.1} {:>8.1} {:>7.1} {:>8.1} {:>7.1} {:>11.1} {:>8} {:>10}\n",
         seconds / 60,
         servers.film.bytes / 1_000_000,
-        servers.film.segments,
+        servers.film.segments(),
         millis(first.unwrap_or_default()),
         plays.millis(50),
         plays.millis(95),

@@ -37,11 +37,6 @@ pub(super) fn resident(pid: u32) -> Option<u64> {
     Some(process(pid)?.statm().ok()?.resident * procfs::page_size())
 }
 
-/// The bytes that a process has read from files and sockets.
-pub(super) fn read_bytes(pid: u32) -> Option<u64> {
-    Some(process(pid)?.io().ok()?.rchar)
-}
-
 /// The load average of the last minute. Measurements on a busy machine are unreliable.
 pub(super) fn load() -> Option<String> {
     Some(format!("{:.2}", LoadAverage::current().ok()?.one))

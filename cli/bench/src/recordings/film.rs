@@ -1,86 +1,61 @@
-//! A recording of the synthetic stream, as an origin would have written it.
+//! A recording of the synthetic stream.
 
 use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io::{self, BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
-use flv::file::Tag;
-use recording::{Finished, Importer};
+use flv::file::Writer;
 use rustix::fs::Advice;
 
-use crate::stream::{Due, Synthetic};
+use crate::stream::Synthetic;
 
 /// The files of a recording.
 pub(super) struct Film {
-    folder: PathBuf,
+    segments: Vec<PathBuf>,
     pub(super) bytes: u64,
-    pub(super) segments: usize,
+}
+
+/// Writes an FLV file of this length.
+pub(super) fn write(path: &Path, seconds: u64, bits_per_second: u64) -> io::Result<()> {
+    let mut file = BufWriter::new(File::create(path)?);
+    file.write_all(&Writer::header(true, true))?;
+    let mut stream = Synthetic::new(bits_per_second);
+    let frames = std::iter::repeat_with(|| stream.next())
+        .take_while(|due| due.at_micros < seconds * 1_000_000)
+        .map(|due| (due.kind, due.time(), due.payload(due.at_micros)));
+    let configs = Synthetic::configs().into_iter();
+    for (kind, time, payload) in configs
+        .map(|(kind, payload)| (kind, 0, payload))
+        .chain(frames)
+    {
+        file.write_all(&Writer::tag(kind.type_id(), time, &payload).map_err(io::Error::other)?)?;
+    }
+    file.flush()
 }
 
 impl Film {
-    /// Writes a recording of this length, as the segments of the stream `live/NAME`.
-    pub(super) fn write(
-        recordings: &Path,
-        name: &str,
-        seconds: u64,
-        bits_per_second: u64,
-    ) -> io::Result<Self> {
-        let folder = recordings.join("live/_definst_").join(name);
-        fs::create_dir_all(&folder)?;
-        let mut film = Self {
-            folder,
-            bytes: 0,
-            segments: 0,
-        };
-        let began_ms = crate::wall_micros() / 1_000 - seconds * 1_000;
-        let mut importer = Importer::new(began_ms);
-        for (kind, payload) in Synthetic::configs() {
-            let type_id = kind.type_id();
-            let time = 0;
-            let config = Tag {
-                type_id,
-                time,
-                payload,
-            };
-            film.store(importer.push(config))?;
-        }
-        let mut stream = Synthetic::new(bits_per_second);
-        loop {
-            let due = stream.next();
-            if due.at_micros >= seconds * 1_000_000 {
-                film.store(importer.end())?;
-                return Ok(film);
+    /// The recording of the stream `live/NAME` in an origin's folder.
+    pub(super) fn find(recordings: &Path, name: &str) -> io::Result<Self> {
+        let (mut segments, mut bytes) = (Vec::new(), 0);
+        for entry in fs::read_dir(recordings.join("live/_definst_").join(name))? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|ending| ending == "flv") {
+                bytes += path.metadata()?.len();
+                segments.push(path);
             }
-            film.store(importer.push(tag(&due)))?;
         }
+        Ok(Self { segments, bytes })
     }
 
-    fn store(&mut self, segments: impl IntoIterator<Item = Finished>) -> io::Result<()> {
-        for Finished { segment, data } in segments {
-            let mut file = File::create(self.folder.join(segment.to_string()))?;
-            file.write_all(&data.concat())?;
-            // Only what is on the disk can be forgotten.
-            file.sync_data()?;
-            self.bytes += segment.bytes;
-            self.segments += 1;
-        }
-        Ok(())
+    pub(super) const fn segments(&self) -> usize {
+        self.segments.len()
     }
 
     /// Has the kernel read the files from the disk again.
     pub(super) fn forget(&self) -> io::Result<()> {
-        for entry in fs::read_dir(&self.folder)? {
-            let file = File::open(entry?.path())?;
-            rustix::fs::fadvise(&file, 0, None, Advice::DontNeed)?;
+        for path in &self.segments {
+            rustix::fs::fadvise(&File::open(path)?, 0, None, Advice::DontNeed)?;
         }
         Ok(())
-    }
-}
-
-fn tag(due: &Due) -> Tag {
-    Tag {
-        type_id: due.kind.type_id(),
-        time: due.time(),
-        payload: due.payload(due.at_micros),
     }
 }

@@ -141,7 +141,7 @@ pub(super) const PERMITTED: &[(&str, &[&str])] = &[
     // The program.
     ("cli-exit", &["client", "model", "node"]),
     ("cli-bench", &[
-        "amf", "cli-exit", "client", "edge-config", "flv", "model", "node", "recording", "rtmfp", "rtmp",
+        "amf", "cli-exit", "client", "edge-config", "flv", "model", "node", "rtmfp", "rtmp",
         "session",
     ]),
     ("cli", &[
