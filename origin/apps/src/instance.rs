@@ -367,7 +367,13 @@ impl Running {
         };
         let library = self.apps.library();
         let folder = library.folder(&self.at.app);
-        let quota = folder.as_deref().map(|folder| library.quota(folder));
+        let quota = if self.apps.has_other_origins() && !settings.local_files {
+            Some(script::Quota::read_only(
+                "a file would be missing when another origin continues the instance: use a shared object, or set apps.local_files",
+            ))
+        } else {
+            folder.as_deref().map(|folder| library.quota(folder))
+        };
         let setup = Setup {
             folder,
             quota: quota.unwrap_or_default(),

@@ -305,6 +305,10 @@ impl Apps {
         &self.0.library
     }
 
+    fn has_other_origins(&self) -> bool {
+        self.0.raft.addresses().members().len() > 1
+    }
+
     fn clearing(&self, at: &AppInstance) -> Clearing {
         Clearing {
             raft: self.0.raft.clone(),

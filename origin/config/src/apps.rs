@@ -28,6 +28,9 @@ pub struct Apps {
     /// The maximum number of files and folders in one application's folder. Above it, the application's scripts cannot
     /// create more.
     pub files: u64,
+    /// Lets scripts write files although the cluster has several origins. Such a file stays at one origin, so an instance that moves to
+    /// another origin does not find it. That suits logs, or an `apps.folder` that all origins share.
+    pub local_files: bool,
     /// The maximum number of `NetConnection`s that one instance has open, and also of streams that it publishes.
     pub connections: usize,
     /// The longest time that a script may take for one event.
@@ -63,6 +66,7 @@ impl Default for Apps {
             memory: 64 << 20,
             disk: script::limits::DISK_BYTES,
             files: script::limits::DISK_FILES,
+            local_files: false,
             connections: 256,
             event_time: Duration::from_secs(1),
             idle: Duration::from_secs(20 * 60),

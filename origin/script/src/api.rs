@@ -403,7 +403,8 @@ impl Api {
         let files = self.files.borrow().streams(instance, pattern);
         let had_recordings = host.clear_streams(pattern);
         let remains = |file: &&StreamFile| {
-            !self.files.borrow().remove(&file.path, false) || host.recording(&file.name).is_some()
+            !self.files.borrow_mut().remove(&file.path, false)
+                || host.recording(&file.name).is_some()
         };
         let Some(StreamFile { path, .. }) = Vec::from_iter(files.iter().filter(remains)).pop()
         else {

@@ -91,7 +91,11 @@ impl Files {
     }
 
     /// The path of a file that is changed. The settings grant access to other folders, so only operators write them.
-    fn resolve_writable(&self, name: &str) -> Option<PathBuf> {
+    fn resolve_writable(&mut self, name: &str) -> Option<PathBuf> {
+        if let Some(why) = self.quota.refusal {
+            self.refusal = Some(why.to_owned());
+            return None;
+        }
         let path = self.resolve(name)?;
         let is_settings = path.parent() == self.root.as_deref()
             && path.file_name()?.eq_ignore_ascii_case(SETTINGS_FILE);
@@ -239,12 +243,12 @@ impl Files {
             && fs::copy(from, to).is_ok()
     }
 
-    pub(crate) fn rename(&self, from: &str, to: &str) -> bool {
+    pub(crate) fn rename(&mut self, from: &str, to: &str) -> bool {
         let paths = self.resolve_writable(from).zip(self.resolve_writable(to));
         paths.is_some_and(|(from, to)| !to.exists() && fs::rename(from, to).is_ok())
     }
 
-    pub(crate) fn remove(&self, name: &str, with_content: bool) -> bool {
+    pub(crate) fn remove(&mut self, name: &str, with_content: bool) -> bool {
         let path = self
             .resolve_writable(name)
             .filter(|path| Some(path) != self.root.as_ref());

@@ -22,6 +22,8 @@ const WALK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct Quota {
     limit: Usage,
     state: Arc<Mutex<State>>,
+    /// Why scripts may change nothing in the folder.
+    pub(crate) refusal: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -54,6 +56,16 @@ impl Quota {
         Self {
             limit: Usage { bytes, files },
             state: Arc::default(),
+            refusal: None,
+        }
+    }
+
+    /// Refuses every change with this message.
+    #[must_use]
+    pub fn read_only(why: &'static str) -> Self {
+        Self {
+            refusal: Some(why),
+            ..Self::default()
         }
     }
 
@@ -78,6 +90,9 @@ impl Quota {
     pub(crate) fn reserve(&self, root: &Path, bytes: u64, files: u64) -> Result<(), String> {
         if bytes == 0 && files == 0 {
             return Ok(());
+        }
+        if let Some(why) = self.refusal {
+            return Err(why.to_owned());
         }
         let more = Usage { bytes, files };
         let mut state = self.lock();

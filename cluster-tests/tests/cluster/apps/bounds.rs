@@ -7,7 +7,7 @@ use selvage_cluster_tests::lab::live::{Live, Pace, Viewer};
 use selvage_cluster_tests::lab::raw::amf::{self, Amf};
 use selvage_cluster_tests::lab::raw::object::Batch;
 use selvage_cluster_tests::lab::raw::{Raw, kind};
-use selvage_cluster_tests::lab::{SOON, ports, until};
+use selvage_cluster_tests::lab::{Cluster, SOON, ports, until};
 
 use super::destinations::mock;
 use super::served::{Served, ask};
@@ -180,6 +180,31 @@ fn scripts_share_a_disk_quota() {
     let create = "for (var i = 0; i < 99 && new File('/').mkdir(i); i++); i";
     runs(&served.connect("a/3"), create, "\"8\"");
     served.until_logged(&["has reached a limit", "apps.files"]);
+}
+
+#[test]
+fn a_script_writes_no_file_that_another_origin_would_lack() {
+    let site = Cluster::plan(3, 1).start();
+    let folder = site.folder.path().join("apps/chat");
+    std::fs::write(folder.join("main.asc"), SCRIPT).unwrap();
+    std::fs::write(folder.join("given"), "kept").unwrap();
+    let caller = Caller::connect(&format!("rtmp://{}/chat", site.public(0)), "amy");
+    until("the client is accepted", SOON, || {
+        !caller.heard().is_empty()
+    });
+    let changes = "[new File('new').open('text', 'create'), new File('given').open('text', 'write'), new File('/').mkdir('x'), \
+                   new File('given').renameTo('y'), new File('given').copyTo('z'), new File('given').remove()].indexOf(true)";
+    runs(&caller, changes, "\"-1\"");
+    runs(
+        &caller,
+        "var f = new File('given'); f.open('text', 'read'); f.readln()",
+        "kept",
+    );
+    until("the log names the setting", SOON, || {
+        site.origins
+            .iter()
+            .any(|origin| origin.process.stderr().contains("apps.local_files"))
+    });
 }
 
 #[test]

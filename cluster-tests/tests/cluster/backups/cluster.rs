@@ -37,7 +37,9 @@ impl Drop for Stop<'_> {
 
 #[test]
 fn a_cluster_under_load_is_restored_with_its_state_and_every_frame_and_with_paused_pushes() {
-    let mut site = Cluster::plan(3, 1).start_with("[jobs]\nhosts = ['*']\n");
+    let mut site = Cluster::plan(3, 1)
+        .origin_keys("apps.local_files = true")
+        .start_with("[jobs]\nhosts = ['*']\n");
     let (folder, edge) = (site.folder.path().display().to_string(), site.public(0));
     let api = site.api(0);
     let destination = TcpListener::bind((ports::host(), 0)).unwrap();
