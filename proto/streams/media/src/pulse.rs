@@ -18,6 +18,9 @@ const LONGEST_PAUSE: Duration = Duration::from_mins(1);
 const LONGEST_HICCUP: Duration = Duration::from_millis(2_500);
 const HICCUP_KEPT: Duration = Duration::from_mins(1);
 
+/// Moving video that has stopped for this long is frozen, and its audio no longer counts. A shared screen may rest for some seconds.
+const FROZEN_MS: u64 = 10_000;
+
 /// Follows the arrival of video and audio. Frames whose timestamps stand still do not count.
 ///
 /// Slides, and publishers that send whole segments at once, pause by nature. They may pause for twice as long as they have before.
@@ -33,6 +36,10 @@ pub struct Pulse {
     is_continuous: bool,
     /// The newest timestamps of video and audio.
     times: [Option<MediaTime>; 2],
+    /// For how long video has moved, up to [`RUN`].
+    moved: Duration,
+    /// Milliseconds of audio since the video has last advanced.
+    audio_alone_ms: u64,
     has_advanced: bool,
     /// Whether timestamps have jumped since the last update.
     has_gap: bool,
@@ -51,6 +58,8 @@ impl Pulse {
             longest_pause: None,
             is_continuous: false,
             times: [None; 2],
+            moved: Duration::ZERO,
+            audio_alone_ms: 0,
             has_advanced: false,
             has_gap: false,
             hiccup: None,
@@ -63,9 +72,29 @@ impl Pulse {
             let time = &mut self.times[usize::from(frame.kind == Kind::Audio)];
             let before = time.replace(frame.time);
             let step = before.map(|it| Duration::from_millis(it.0.abs_diff(frame.time.0)));
-            self.has_advanced |= step != Some(Duration::ZERO);
+            let advances = step != Some(Duration::ZERO);
+            let smooth = step.filter(|step| *step < PAUSE).unwrap_or_default();
+            if frame.kind == Kind::Audio {
+                self.audio_alone_ms += u64::from(smooth.subsec_millis());
+            } else if advances {
+                // Slides come one at a time, so their steps never add up.
+                let is_slide = smooth.is_zero() && self.moved < RUN;
+                self.moved = if is_slide {
+                    smooth
+                } else {
+                    RUN.min(self.moved + smooth)
+                };
+                self.audio_alone_ms = 0;
+            }
+            let is_frozen = self.moved >= RUN && self.audio_alone_ms >= FROZEN_MS;
+            self.has_advanced |= advances && !is_frozen;
             self.has_gap |= step >= Some(PAUSE);
         }
+    }
+
+    /// Another publisher follows, which may have no video.
+    pub const fn forget_video(&mut self) {
+        (self.moved, self.audio_alone_ms) = (Duration::ZERO, 0);
     }
 
     /// Returns whether media has advanced since the last call.
@@ -184,5 +213,39 @@ mod tests {
         assert_eq!(overdue_from(Kind::Video, Class::Key, 19), seconds(23));
         assert_eq!(overdue_from(Kind::Video, Class::Key, 90), seconds(60));
         assert_eq!(overdue_from(Kind::Audio, Class::Audio, 19), seconds(4));
+    }
+
+    #[test]
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "a test needs one instant to begin with"
+    )]
+    fn audio_keeps_slides_alive_but_not_frozen_video() {
+        let zero = Instant::now();
+        let last_progress_ms = |video: &dyn Fn(u64) -> bool| {
+            let mut pulse = Pulse::new(zero);
+            for time in (0..=60_000).step_by(40) {
+                let tracks = [(Kind::Audio, Class::Audio), (Kind::Video, Class::Delta)];
+                for (kind, class) in tracks.into_iter().take(1 + usize::from(video(time))) {
+                    pulse.note(&Frame {
+                        kind,
+                        class,
+                        codec: FourCc::NONE,
+                        slot: Slot(0),
+                        time: MediaTime(time),
+                        payload: Bytes::new(),
+                    });
+                }
+                pulse.update(zero + Duration::from_millis(time));
+            }
+            (pulse.overdue_from() - zero).as_millis()
+        };
+        assert_eq!(last_progress_ms(&|time| time <= 5_000), 14_960);
+        assert_eq!(
+            last_progress_ms(&|time| !(5_000..50_000).contains(&time)),
+            60_000
+        );
+        assert_eq!(last_progress_ms(&|time| time % 25_000 == 0), 60_000);
+        assert_eq!(last_progress_ms(&|_| false), 60_000);
     }
 }

@@ -101,6 +101,7 @@ impl Watch {
         for (epoch, frame) in frames.filter(|(epoch, _)| epoch.0 > own) {
             if std::mem::replace(&mut self.epoch, epoch) != epoch {
                 (self.meter, self.memo.is_ended) = (Meter::default(), false);
+                self.pulse.forget_video();
             }
             self.meter.note(frame);
             self.pulse.note(frame);
