@@ -232,9 +232,27 @@ export function fallback(name) {
   const text = "If the encoder fails, a fallback keeps viewers and destinations connected.";
   const about = { title: "Fallback", text, kind: "fallback", target, adding, question: "Remove the fallback?" };
   const own = (/** @type {Json} */ rule, /** @type {Json} */ channel) => (!rule.picture ? "A gray image" : channel.picture ? "The uploaded image" : "The poster");
-  return single(about, (rule, channel) => ({
+  const part = single(about, (rule, channel) => ({
     title: rule.file ?? rule.image ?? rule.stream ?? (rule.own ? own(rule, channel) : (rule.target ?? "Fallback")),
     image: Boolean(rule.picture) && posterImage(channel, channel.picture ? "picture" : "poster"),
     detail: rule.always ? "Until the encoder returns" : Boolean(rule.seconds) && `For at most ${span(rule.seconds)}`,
   }));
+  /** A request replaces the whole fallback, so the form must begin with the present one. @param {Json | null} rule */
+  const fill = (rule) => {
+    const named = Object.keys(hints).find((key) => rule?.[key]);
+    const seconds = rule?.always ? "" : String(rule?.seconds ?? 600);
+    if (![...lasts.options].some((option) => option.value === seconds)) {
+      lasts.prepend(h("option", { value: seconds }, span(Number(seconds))));
+    }
+    [kind.value, source.value] = named ? [named, rule?.[named]] : [rule?.picture ? "picture" : "", ""];
+    [lasts.value, afterEnd.box.checked] = [seconds, Boolean(rule?.after_end)];
+    adapt();
+  };
+  const update = (/** @type {Json} */ channel) => {
+    part.update(channel);
+    if (!adding.querySelector("details[open]")) {
+      fill(channel.fallback?.own ? channel.fallback : null);
+    }
+  };
+  return { ...part, update };
 }

@@ -23,6 +23,11 @@ module.exports = async ({ browser, sees }, { admin, otherEdge, destination, toke
   await field("Image").setInputFiles(image);
   await press("Use this fallback");
   await sees(card("Fallback"), "The uploaded image");
+  await page.getByText("Set the fallback").click();
+  await field("For at most").selectOption({ label: "30 minutes" });
+  await press("Use this fallback");
+  await sees(card("Fallback"), "For at most 30 minutes");
+  await sees(card("Fallback"), "The uploaded image");
   await page.getByText("Add a destination").click();
   await field("Platform").selectOption({ label: "Another server" });
   await field("Server URL").fill(`rtmp://${destination}/app/secret`);
