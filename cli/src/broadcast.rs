@@ -42,11 +42,11 @@ pub(crate) enum Command {
         #[arg(value_parser = visibility)]
         visibility: Visibility,
     },
-    /// End a broadcast: disconnect its encoder, and let the next publish begin another one.
+    /// End a broadcast, and disconnect its encoder. If that encoder reconnects, it waits for `selvage channel go-live`.
     End(Named),
     /// Stop recording a broadcast. It stays on air, and later broadcasts are recorded as before.
     #[command(
-        after_help = "The stop also holds after a lost connection, for a backup encoder and after a restart."
+        after_help = "The stop also holds when the encoder restarts, for a backup encoder and after a restart of the server."
     )]
     StopRecording(Named),
     /// Set the part of the recording that viewers get. Without flags, they get all of it again.

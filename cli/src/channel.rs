@@ -43,9 +43,10 @@ pub(crate) enum Command {
     Set(Change),
     /// Begin a rehearsal: only previews get the stream, and no viewer or destination does.
     Rehearse(Named),
-    /// End the rehearsal. A running encoder begins a new broadcast, and stays connected.
+    /// End the rehearsal, or let an encoder on air that waits. The encoder begins a new broadcast, and stays connected.
     GoLive(Named),
-    /// Put the poster on air for viewers and destinations, until an encoder sends. This ends a rehearsal, and needs FFmpeg.
+    /// Put the poster on air for viewers and destinations, until an encoder sends. With a manual start, encoders wait for
+    /// `go-live`. This ends a rehearsal, and needs FFmpeg.
     StartingSoon {
         #[command(flatten)]
         channel: Named,

@@ -25,15 +25,20 @@ function describe(channel) {
   if (goLive) {
     goLive.className = "primary";
   }
-  const after = channel.manual_start || channel.rehearsal ? "" : " An encoder that reconnects begins a new broadcast, so stop the encoder, too.";
-  const end = (/** @type {string} */ what) => action(`End ${what}`, () => endBroadcast(channel.stream), `End the ${what}, and disconnect the ${source}?${after}`);
+  const end = (/** @type {string} */ what) => action(`End ${what}`, () => endBroadcast(channel.stream), `End the ${what}, and disconnect the ${source}?`);
+  const waiting = channel.waiting_encoders > 0 ? `The ${source} is connected, and waits` : `The ${source} will wait`;
+  if (channel.state === "ended") {
+    return ["Ended", `${waiting} until you press Go live.`, goLive, rehearse, soon];
+  }
   if (channel.rehearsal) {
     const meaning = "Only this preview gets the stream. Viewers see the channel off air, and destinations get nothing.";
     return channel.live ? ["Rehearsal", meaning, goLive, end("rehearsal")] : ["Ready to rehearse", `Start the ${source}. ${meaning}`, goLive, soon];
   }
   if (channel.starting_soon) {
     const state = channel.live ? "Viewers and destinations get the poster." : "The poster is not on air.";
-    return ["Starting soon", `${state} The broadcast begins when the ${source} sends.`, action("Take off air", set({ starting_soon: false })), rehearse];
+    const isHolding = channel.state === "holding";
+    const next = isHolding ? `${waiting} until you press Go live.` : `The broadcast begins when the ${source} sends.`;
+    return ["Starting soon", `${state} ${next}`, isHolding && goLive, action("Take off air", set({ starting_soon: false })), rehearse];
   }
   if (!channel.on_air && channel.broadcast_seconds !== null) {
     const finish = action("End broadcast", () => endBroadcast(channel.stream));
@@ -84,7 +89,8 @@ function sources() {
     const hasMain = channel.source === "main" || standby.some((it) => it.priority === 1);
     const isSilent = channel.problems.some((/** @type {Json} */ it) => it.code === "no_media");
     const items = [
-      !hasMain && sourceItem(nameOf(1), badge(live && !channel.starting_soon ? "bad" : "dim", "Not connected")),
+      !hasMain && channel.waiting_encoders > 0 && sourceItem(nameOf(1), badge("warn", "Waits for Go live")),
+      !hasMain && !channel.waiting_encoders && sourceItem(nameOf(1), badge(live && !channel.starting_soon ? "bad" : "dim", "Not connected")),
       live && !isCovered && sourceItem(nameOf(live.publisher?.priority), isSilent ? badge("bad", "Sends nothing") : badge("good", "On air"), picture(live.video), scaled(live.bitrate, "bit/s"), from(live.publisher)),
       ...standby.map((it) => sourceItem(nameOf(it.priority), badge(it.priority === 1 ? "warn" : "dim", it.priority === 1 ? "Connected, not on air" : "Standing by"), from(it))),
       isCovered && sourceItem(channel.starting_soon ? "Poster" : "Fallback", badge(channel.starting_soon ? "good" : "bad", "On air")),

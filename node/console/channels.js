@@ -25,7 +25,7 @@ const ON_AIR = { main: ["live", "Live"], backup: ["warn", "Backup"], fallback: [
 export function badges(channel) {
   const planned = channel.rehearsal ? "Rehearsal" : channel.starting_soon && "Starting soon";
   const onAir = planned ? badge("warn", planned) : badge(...(ON_AIR[channel.source] ?? ["warn", "Unknown"]));
-  return [channel.live ? onAir : badge("dim", "Off air"), badge("dim", channel.private ? "Private" : "Public")];
+  return [channel.live ? onAir : badge("dim", channel.state === "ended" ? "Ended" : "Off air"), badge("dim", channel.private ? "Private" : "Public")];
 }
 
 /**

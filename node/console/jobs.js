@@ -77,7 +77,7 @@ function rows(rule) {
     row(
       rule.paused
         ? action("Start", () => call("POST", `${target}/restart`), `Start ${rule.name}, which is paused since a restore?`)
-        : action("Restart", () => call("POST", `${target}/restart`), `Make ${rule.name} connect again?`),
+        : !rule.off && action("Restart", () => call("POST", `${target}/restart`), `Make ${rule.name} connect again?`),
       !rule.configured && action("Remove", () => call("DELETE", target), `Remove ${rule.name}, and end its jobs?`),
     ),
   ]);

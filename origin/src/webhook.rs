@@ -13,12 +13,13 @@ use node::failure::{Failure, chain};
 use node::http::ClientSettings;
 use node::problems::{LastError, Problems};
 use node::shutdown::Drain;
-use problems::{Answer, Attempt, Code, Event, Fate};
+use problems::{Answer, Attempt, Code, Fate};
 use reqwest::header::CONTENT_TYPE;
 use sha2::Sha256;
 use tracing::warn;
 
 use origin_config::Events;
+use origin_operators::Operators;
 
 /// How long the server may take for one event.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,14 +61,15 @@ impl Webhook {
     }
 
     /// Sends events until `stop` has started and none is left, or the next one fails.
-    pub(crate) async fn run(self, problems: Problems, stop: Drain) {
+    pub(crate) async fn run(self, problems: Problems, operators: Operators, stop: Drain) {
         let (error, mut learned) = (LastError::default(), problems.learned());
         problems.watch_error(Code::WebhookFailed, "events.url".to_owned(), error.clone());
         loop {
             learned.mark_unchanged();
             let wait = match problems.with(problems::Node::next_attempt) {
                 Some(attempt) if attempt.after.is_zero() || stop.is_draining() => {
-                    let answer = self.attempt(&attempt, &problems, &error).await;
+                    let body = operators.show_event(&attempt.event).await.to_string();
+                    let answer = self.attempt(&attempt, body, &problems, &error).await;
                     if answer != Answer::Accepted && stop.is_draining() {
                         return;
                     }
@@ -89,10 +91,16 @@ impl Webhook {
     }
 
     /// Sends an event, and gives the result to `problems`. `error` says why the oldest event still waits.
-    async fn attempt(&self, attempt: &Attempt, problems: &Problems, error: &LastError) -> Answer {
+    async fn attempt(
+        &self,
+        attempt: &Attempt,
+        body: String,
+        problems: &Problems,
+        error: &LastError,
+    ) -> Answer {
         let event = &attempt.event;
         let (answer, why) = self
-            .send(event)
+            .send(&event.id(), body)
             .await
             .unwrap_or_else(|why| (Answer::Unavailable, why));
         let (id, kind) = (event.id(), event.kind());
@@ -124,8 +132,7 @@ impl Webhook {
     ///
     /// # Errors
     /// No request has reached the webhook.
-    async fn send(&self, event: &Event) -> Result<(Answer, String), String> {
-        let (id, body) = (event.id(), event.show().to_string());
+    async fn send(&self, id: &str, body: String) -> Result<(Answer, String), String> {
         // The secret may have been replaced.
         let file = self.secret_file.clone();
         let signer = node::task::spawn_blocking(move || {
@@ -139,10 +146,10 @@ impl Webhook {
             .post(self.url.expose())
             .header(CONTENT_TYPE, "application/json");
         let mut request = request
-            .header("webhook-id", &id)
+            .header("webhook-id", id)
             .header("webhook-timestamp", time);
         if let Some(signer) = &signer {
-            request = request.header("webhook-signature", signature(signer, &id, time, &body));
+            request = request.header("webhook-signature", signature(signer, id, time, &body));
         }
         // The URL may have a password.
         let sent = request.body(body).send().await;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api::response::{
-    Channel, ChannelRule, ChannelSummary, Ladder, Link, OnAir, Poster, Preset, SrtKey,
+    Channel, ChannelRule, ChannelSummary, Ladder, Link, OnAir, Poster, Preset, ShowState, SrtKey,
 };
 
 use crate::columns::{table, text};
@@ -54,7 +54,13 @@ pub(super) fn channel(channel: &Channel, key: Option<&str>, site: &Site) -> Stri
     if let Some(image) = &channel.picture {
         add("Picture", poster(image));
     }
-    if settings.rehearsal || settings.manual_start {
+    if it.state.known().is_some_and(ShowState::holds_encoders) {
+        let waiting = it.waiting_encoders;
+        add(
+            "Start",
+            format!("by `selvage channel go-live {name}`; waiting encoders: {waiting}"),
+        );
+    } else if settings.rehearsal || settings.manual_start {
         add(
             "Start",
             format!("by `selvage channel go-live {name}`, after a rehearsal"),
@@ -215,6 +221,7 @@ fn recording(it: &Channel) -> String {
 
 fn state(it: &ChannelSummary) -> &'static str {
     match (it.live, it.source.as_ref().and_then(api::Word::known)) {
+        (false, _) if it.state == ShowState::Ended => "ended",
         (false, _) => "off air",
         (true, _) if it.settings.rehearsal => "rehearsal",
         (true, Some(OnAir::Fallback)) if it.settings.starting_soon => "starting soon",

@@ -6,6 +6,7 @@ mod moving;
 mod outlets;
 mod recordings;
 mod server;
+mod shows;
 mod stages;
 pub(crate) mod update;
 mod urls;

@@ -479,7 +479,8 @@ impl Grant<Play> {
 
     /// The closed frames of the live stream, which every output must leave out.
     pub fn past(&self) -> Past {
-        Past::new(self.0.settings.clone(), self.stream())
+        let is_for_destination = self.0.granted.lock().is_for_destination();
+        Past::new(self.0.settings.clone(), self.stream(), is_for_destination)
     }
 
     /// See [`gate::Grant::withdrawn`].

@@ -318,6 +318,11 @@ impl Gate {
         settings::stage::has_ended(&self.settings(), stream, epoch)
     }
 
+    /// See [`settings::stage::holds_encoders`].
+    pub fn holds_encoders(&self, stream: &model::StreamKey) -> bool {
+        settings::stage::holds_encoders(&self.settings(), stream)
+    }
+
     /// Enforces a new copy of the followed tables. Only one task calls this.
     pub fn set_settings(&self, tables: Arc<Tables>) {
         let change = ForGate::between(&self.settings(), &tables);

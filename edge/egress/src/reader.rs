@@ -226,27 +226,6 @@ impl Reader {
         }
     }
 
-    /// Waits for the stream's next key frame, so that a new reader gets none of the frames that have arrived so far. Returns at once if
-    /// the publish began at or after `entry` of the Raft log.
-    pub async fn until_key_frame_after(&self, entry: model::Epoch) {
-        let mut changed = self.feed.shared.changed.subscribe();
-        let look = |find: fn(&Backlog) -> Option<Position>| {
-            self.feed
-                .shared
-                .state
-                .lock()
-                .backlog
-                .as_ref()
-                .and_then(find)
-        };
-        let Some(head) = look(Backlog::head).filter(|head| head.epoch < entry) else {
-            return;
-        };
-        while look(Backlog::join_point).is_some_and(|key| key <= head)
-            && changed.changed().await.is_ok()
-        {}
-    }
-
     /// Waits for the next frame or change. Cancel safe.
     pub async fn next(&mut self) -> Next {
         loop {

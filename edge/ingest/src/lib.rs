@@ -50,7 +50,7 @@ use edge_observe::trace::{self, Fault, PublishedFrame, Sampler};
 /// What all ingests of an edge have in common.
 #[derive(Clone, Debug)]
 pub struct Setup {
-    /// Knows which broadcasts an operator has ended.
+    /// Knows which broadcasts an operator has ended, and which encoders must wait.
     pub gate: edge_access::Gate,
     pub streams: streams::Handle,
     /// How long publishers wait, and are waited for.
@@ -91,6 +91,8 @@ pub struct Ingest {
     publisher: Publisher<Uplink>,
     /// The request has no answer yet.
     is_requested: bool,
+    /// The source waits for the operator. Its media is dropped, so it neither takes a turn nor keeps frames for later.
+    is_held: bool,
     /// What origins have said about the recording, and the source does not know yet.
     recorded: VecDeque<Recorded>,
     sampler: Box<Sampler>,
@@ -145,7 +147,11 @@ impl Ingest {
         options: Options,
         now: Instant,
     ) -> Self {
+        let is_encoder =
+            options.priority != Some(Priority::FALLBACK) && !grant.stream().is_rendition();
+        let is_held = is_encoder && setup.gate.holds_encoders(grant.stream());
         let request = Request {
+            must_wait: is_held,
             key: grant.stream().clone(),
             token: options.token,
             client: grant.address(),
@@ -173,6 +179,7 @@ impl Ingest {
             streams: setup.streams.clone(),
             publisher,
             is_requested: true,
+            is_held,
             recorded: VecDeque::new(),
             sampler: Box::new(Sampler::new(setup.trace.clone(), id.0)),
             time: MediaTime::default(),
@@ -218,6 +225,10 @@ impl Ingest {
         }
         if let Some(meter) = &mut self.meter {
             meter.count(bytes, monotonic_ms)?;
+        }
+        self.is_held = self.is_held && self.gate.holds_encoders(self.grant.stream());
+        if self.is_held && !matches!(class, Class::Config | Class::Clear) {
+            return Ok(());
         }
         if let Some(cutter) = &mut self.cutter
             && let stamps = stamp(cutter, &mut frame, now_micros / 1000)

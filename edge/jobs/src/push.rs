@@ -8,20 +8,18 @@ use std::time::{Duration, Instant};
 use jobs::endpoint::Scheme;
 use jobs::push::Feed;
 use jobs::wire::{Failure, State};
-use model::{Epoch, Frame, MediaTime};
+use model::{Class, Frame, Kind, MediaTime};
 use problems::job::Unsent;
-use settings::channel::{Channel, ChannelName};
+use settings::past;
 use tokio::time::timeout;
 
 use super::job::{Attempt, Job};
 use super::srt::Link;
 use edge_access::{Grant, Outlet, Play};
+use edge_egress::{Next, Reader};
 
 /// How long a push waits for a rendition of a stream that is live.
 const RENDITION_TIMEOUT: Duration = Duration::from_secs(15);
-
-/// How long a push waits for the next key frame. With its defaults, x264 sends one every 10 s at 25 frames per second.
-const KEY_FRAME_TIMEOUT: Duration = Duration::from_secs(12);
 
 /// The [`Feed`] of one attempt, with its clock.
 struct Frames {
@@ -63,14 +61,14 @@ pub(super) fn attempt(job: &Job) -> Attempt<'_> {
     })
 }
 
-async fn push(job: &Job, grant: &Grant<Play>) -> Result<(), Failure> {
+async fn push(job: &Job, source: &Grant<Play>) -> Result<(), Failure> {
     let Some(endpoint) = job.rule.endpoints.first() else {
         return Ok(());
     };
     let rendition = Some(job.rule.definition.rendition.as_str()).filter(|it| !it.is_empty());
     let rendition = rendition.map(|name| job.stream.rendition(name)).transpose();
     let rendition = rendition.map_err(|why| Failure::new("cluster", &why.to_string()))?;
-    let grant = grant.of_rendition(rendition);
+    let grant = source.of_rendition(rendition);
     let join = || job.context.readers.join(&grant).on_timeline();
     let mut waiting = join();
     match job.rule.definition.rendition.as_str() {
@@ -81,21 +79,18 @@ async fn push(job: &Job, grant: &Grant<Play>) -> Result<(), Failure> {
     }
     job.set_publish(waiting.publish());
     job.enter(State::Connecting);
-    // The newest key frame may be from before an operator added the destination or turned it on. If the channel's last change opened
-    // the stream, the floor already excludes that key frame.
-    let changed = ChannelName::of(&job.stream).map(|name| {
-        job.context
-            .gate
-            .settings()
-            .get::<Channel>(name.as_str())
-            .version
-    });
-    let changed = changed.map(|version| Epoch(version.0));
-    if let Some(entry) = changed.filter(|entry| *entry != grant.past().floor().opening) {
-        let _lacks_key_frames =
-            timeout(KEY_FRAME_TIMEOUT, waiting.until_key_frame_after(entry)).await;
-    }
     job.confirm().await?;
+    // The plan with this job may have overtaken the entry that has turned the destination on.
+    let copy = job.context.gate.leased_settings();
+    if past::may_open(&copy.tables(), &job.stream) {
+        copy.until_current().await;
+    }
+    let has_own_floor = |tables: &settings::Tables| {
+        past::destinations_floor(tables, &job.stream) > past::floor(tables, &job.stream)
+    };
+    if grant.stream().is_rendition() && has_own_floor(&copy.tables()) {
+        until_open(&mut job.context.readers.join(source), &mut waiting).await;
+    }
     if endpoint.scheme == Scheme::Srt {
         let link = Link::open(job, endpoint).await?;
         let reader = join();
@@ -107,4 +102,34 @@ async fn push(job: &Job, grant: &Grant<Play>) -> Result<(), Failure> {
     let reader = join();
     drop(waiting);
     destination.send(reader).await
+}
+
+/// Waits until a rendition has a key frame that is no older than its source's first open frame. Both have the encoder's timestamps.
+async fn until_open(source: &mut Reader, rendition: &mut Reader) {
+    let (mut open_from, mut has_video) = (None::<MediaTime>, false);
+    loop {
+        let (next, is_source) = tokio::select! {
+            biased;
+            next = source.next() => (next, true),
+            next = rendition.next(), if open_from.is_some() => (next, false),
+        };
+        let Next::Frame { frame, .. } = next else {
+            continue;
+        };
+        has_video |= frame.kind == Kind::Video;
+        if frame.class != if has_video { Class::Key } else { Class::Audio } {
+            continue;
+        }
+        if is_source {
+            // A later publish may begin with smaller timestamps.
+            open_from = Some(open_from.map_or(frame.time, |time| time.min(frame.time)));
+        } else if Some(frame.time) >= open_from {
+            return;
+        }
+    }
+}
+
+/// Whether an operator has ended the stream's broadcast, so that no encoder is expected back.
+fn is_ended(job: &Job) -> bool {
+    settings::stage::is_over(&job.context.gate.settings(), &job.stream)
 }

@@ -293,15 +293,19 @@ impl Broadcasts {
             .is_some_and(|it| it == row.last_epoch() || row.presence == Presence::Covered);
         let last = view.live.filter(|_| is_live).unwrap_or(row.last_epoch());
         let end = |draft: &mut settings::Draft<'_>| {
-            settings::stage::note_end(draft, key, (row.last_epoch(), last));
+            settings::stage::note_end(draft, key, (row.last_epoch(), last), now_ms());
             Ok(broadcast::change(draft, key, &row, |it| {
                 it.close(Ending::Ended, now_ms());
             }))
         };
         let row = self.log.transact(end).await?;
         info!(stream = %key, broadcast = row.public_id().0, "an operator ends a broadcast");
-        if is_live {
-            self.access.ban(key.path(), 0, false).await?;
+        // An encoder may have reconnected just before the entry. Its next attempt waits.
+        let tables = self.raft.tables();
+        if is_live || settings::stage::holds_encoders(&tables, key) {
+            for stream in settings::rendition::with_renditions(&tables, key) {
+                self.access.ban(stream.path(), 0, false).await?;
+            }
         }
         Ok(row)
     }

@@ -182,6 +182,7 @@ impl Channels {
             node::task::boxed(self.recordings.until_caught_up(&name.stream())).await?;
         }
         let starts_soon = settings.starting_soon == Some(true);
+        let was_rehearsal = row_of(&self.raft.tables(), name)?.settings.rehearsal;
         let change = Change::Set(with_pass_secret(settings)?);
         let stored = self.change_channel(name, &change).await?;
         if stored.changed.record.is_some_and(|it| it.is_on) {
@@ -189,18 +190,23 @@ impl Channels {
         }
         check_confirmed(&stored.unconfirmed)?;
         if starts_soon {
-            boxed(self.await_starting_soon(name)).await?;
+            boxed(self.await_starting_soon(name, was_rehearsal)).await?;
         }
         self.show_channel(name).await
     }
 
     /// A request that fails is withdrawn, so that the poster does not go on air at a time that nobody expects.
-    async fn await_starting_soon(&self, name: &ChannelName) -> Result<(), Error> {
+    async fn await_starting_soon(
+        &self,
+        name: &ChannelName,
+        was_rehearsal: bool,
+    ) -> Result<(), Error> {
         let Err(why) = self.jobs.until_starting_soon(name).await else {
             return Ok(());
         };
         let withdrawn = Changes {
             starting_soon: Some(false),
+            rehearsal: was_rehearsal.then_some(true),
             ..Changes::default()
         };
         self.change_channel(name, &Change::Set(withdrawn)).await?;
@@ -380,8 +386,10 @@ impl Channels {
 
     fn view<'a>(&self, name: &'a ChannelName, row: &'a Channel) -> View<'a> {
         let record = self.recorder.is_listed(&name.stream());
-        let needs_key = settings::guard::needs_key(&self.raft.tables(), name);
+        let tables = self.raft.tables();
+        let needs_key = settings::guard::needs_key(&tables, name);
         View {
+            state: settings::stage::state(&tables, &name.stream(), row, now_ms()),
             name,
             row,
             record,

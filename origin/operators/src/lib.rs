@@ -5,7 +5,7 @@
 //! | types | subjects |
 //! |---|---|
 //! | `Channels`, `Events` | channels; the event log |
-//! | `Broadcasts`, `Segments`, `Opening` | single broadcasts; exports and imports; closed data |
+//! | `Broadcasts`, `Segments`, `Opening`, `Shows` | single broadcasts; exports and imports; closed data; timeouts |
 //! | `Recordings` | whole recordings |
 //! | `Access`, `Apps`, `Audience`, `Backups`, `Chats`, `Cluster`, `Rules` | keys and bans; applications; figures; backups; chats; what runs; jobs |
 //! | `Log` | reads and changes of the Raft log |
@@ -30,6 +30,7 @@ mod requests;
 mod rules;
 mod running;
 mod segments;
+mod shows;
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -57,7 +58,7 @@ pub struct Operators {
 }
 
 impl Operators {
-    /// The origin runs. Returns the background work, which counts the audience and saves and removes chats.
+    /// The origin runs. Returns the background work, which counts the audience, looks after chats and shows, and passes on events.
     pub fn start(&self, parts: Parts) -> Boxed<'static, ()> {
         let (gap, cell) = (parts.session_gap, self.running.clone());
         let _ = cell.set(Running::new(parts));
@@ -65,7 +66,9 @@ impl Operators {
             if let Some(running) = cell.get() {
                 tokio::join!(
                     running.audience.count_for_ever(gap),
-                    running.chats.look_after_for_ever()
+                    running.chats.look_after_for_ever(),
+                    boxed(running.shows.review_for_ever()),
+                    boxed(running.events.pass_on_for_ever())
                 );
             }
         })
@@ -91,6 +94,16 @@ impl Operators {
             trace: None,
             viewers: None,
         }
+    }
+
+    /// An event as the webhook gets it.
+    pub fn show_event<'a>(&'a self, event: &'a problems::Event) -> Boxed<'a, serde_json::Value> {
+        boxed(async move {
+            match self.running.get() {
+                Some(running) => running.events.show(event).await,
+                None => event.show(),
+            }
+        })
     }
 
     /// The cluster as this origin knows it now. The view is empty until the origin runs.

@@ -76,6 +76,16 @@ impl Log {
         decided(CHANGE_TIMEOUT, boxed(self.raft.transact(plan))).await
     }
 
+    /// Commits background work, which mostly changes nothing and must then cause no read barrier. Returns whether a change is committed.
+    pub(super) async fn commit_if_any(&self, change: &(dyn Fn(&mut Draft<'_>) + Sync)) -> bool {
+        let changes_any = |draft: &mut Draft<'_>| {
+            change(draft);
+            draft.changed().next().is_some()
+        };
+        let is_due = changes_any(&mut Draft::new(&self.raft.tables()));
+        is_due && (self.transact(|draft| Ok(changes_any(draft))).await).unwrap_or(false)
+    }
+
     /// The stream's row in the catalog, with its claim.
     pub(super) async fn row(&self, key: &StreamKey) -> Result<Row, Error> {
         let row = catalog::read(&self.raft, key).await?;

@@ -21,6 +21,7 @@ use super::opening::Opening;
 use super::recordings::Recordings;
 use super::rules::Rules;
 use super::segments::Segments;
+use super::shows::Shows;
 use origin_raft::{Leadership, RaftHandle};
 use origin_recorder::ClusterReader;
 use origin_service as service;
@@ -60,6 +61,7 @@ pub(super) struct Running {
     pub(super) segments: Segments,
     pub(super) broadcasts: Broadcasts,
     pub(super) events: Events,
+    pub(super) shows: Shows,
     pub(super) channels: Channels,
 }
 
@@ -151,6 +153,13 @@ impl Running {
             raft: parts.raft.clone(),
             problems: parts.problems.clone(),
         };
+        let shows = Shows {
+            log: log.clone(),
+            recordings: recordings.clone(),
+            raft: parts.raft.clone(),
+            reports: parts.reports.clone(),
+            recorder: recorder.clone(),
+        };
         let channels = Channels {
             log: log.clone(),
             cluster: cluster.clone(),
@@ -180,6 +189,7 @@ impl Running {
             segments,
             broadcasts,
             events,
+            shows,
             channels,
         }
     }

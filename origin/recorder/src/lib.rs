@@ -263,7 +263,6 @@ impl Recorder {
             let broadcasts = this.broadcasts();
             tokio::join!(
                 broadcasts.store_for_ever(&this.repair),
-                broadcasts.rehearse_for_ever(lead.clone()),
                 broadcasts.prune_for_ever(lead)
             );
         }));

@@ -180,9 +180,11 @@ impl Origin {
                 problems.clone(),
                 saved.clone(),
             ));
-            telling.spawn(node::task::boxed(
-                webhook.run(problems.clone(), told.clone()),
-            ));
+            telling.spawn(node::task::boxed(webhook.run(
+                problems.clone(),
+                operators.clone(),
+                told.clone(),
+            )));
         }
         let app_files = config.folder().join("apps");
         let chat_pages = service::chat_pages::Service::new(raft.clone(), &app_files);

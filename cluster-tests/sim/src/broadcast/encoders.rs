@@ -90,6 +90,7 @@ impl BroadcastSimulation {
             span: None,
             record: None,
             priority: encoder.priority,
+            must_wait: false,
         };
         let edge = self.dice.below(self.edges.len());
         let publication = PublicationId(self.number());

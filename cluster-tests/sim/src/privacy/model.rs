@@ -1,6 +1,7 @@
 //! What users are promised about broadcasts, without epochs, labels or rows.
 //!
 //! * A frame belongs to the broadcast that was on air. Near a change of the channel's visibility, it may belong to the private one.
+//! * An encoder that returns soon continues the broadcast and its stop, unless the encoder has left a hidden broadcast on purpose.
 //! * Strangers get public broadcasts of a public channel, and holders of a link also private ones, both within the trim. Operators
 //!   get all that is not deleted. Nobody gets frames from while the recording was stopped.
 //! * Strangers play the live stream and its renditions only while the channel is public. Renditions are not recorded.
@@ -200,9 +201,10 @@ impl Model {
         match act {
             Act::Publish(number) | Act::TakeOver(number) => {
                 (self.encoder, self.publishes, self.shared) = (Some((number, 0)), number + 1, None);
-                let is_finished = |it: &Newest| it.has_left && it.is_stopped;
-                let newest = self.newest.filter(|it| !is_finished(it));
-                match newest.filter(|it| it.is_open) {
+                let is_hidden_check =
+                    |newest: &Newest| newest.has_left && self.state.shows[&newest.show].is_hidden;
+                let newest = self.newest;
+                match newest.filter(|newest| newest.is_open && !is_hidden_check(newest)) {
                     Some(it) => {
                         counts.joins += 1;
                         self.newest = Some(Newest {

@@ -198,6 +198,7 @@ impl Subject for Serve {
                 self.ask("POST", name, "/end", &json!({}));
                 until_off_air(self.api());
                 self.encoder = None;
+                self.server().tell("channel go-live choir");
             }
             Act::Delete(name) => self.ask("DELETE", name, "", &json!(null)),
             Act::StopRecording => drop(

@@ -28,7 +28,7 @@ pub(super) fn site(settings: &Value) -> (Cluster, String) {
     (site, created["key"].as_str().unwrap().to_owned())
 }
 
-fn state(edge: SocketAddr, query: &str) -> Value {
+pub(super) fn state(edge: SocketAddr, query: &str) -> Value {
     let body = view(edge, &format!("/selvage/status/live/main?{query}")).into_success();
     serde_json::from_slice::<Value>(&body.unwrap()).unwrap()["state"].clone()
 }
@@ -42,7 +42,7 @@ pub(super) fn listed_frames(edge: SocketAddr, folder: &str, playlist: &str) -> V
     files.flat_map(|it| frames_in(&it)).collect()
 }
 
-fn broadcasts(api: &Api) -> Vec<Value> {
+pub(super) fn broadcasts(api: &Api) -> Vec<Value> {
     let all = api.must("GET /broadcasts?stream=live/main")["broadcasts"].clone();
     let all = all.as_array().unwrap().iter();
     all.map(|it| json!([it["visibility"], it["state"], it["title"]]))
@@ -180,7 +180,7 @@ fn a_destination_that_is_off_gets_nothing_and_keeps_its_key() {
     );
 }
 
-fn serve(config: &str) -> Server {
+pub(super) fn serve(config: &str) -> Server {
     Server::with_config(&format!("access.trust_loopback = true\n{config}"))
 }
 
@@ -248,6 +248,7 @@ fn ending_a_broadcast_takes_it_off_the_air_at_once_whatever_its_fallback_would_d
             Value::Null
         );
         let _next = Encoder::start(edge, "main", "live", 2);
+        server.tell("channel go-live main");
         until("the next broadcast is live", SOON, || {
             state(edge, "") == "live"
         });
@@ -295,7 +296,7 @@ fn colour(edge: SocketAddr, name: &str) -> Vec<u8> {
 
 /// Waits until the first, second or third component of the picture's colour is the only bright one.
 #[track_caller]
-fn until_shows(edge: SocketAddr, name: &str, component: usize) {
+pub(super) fn until_shows(edge: SocketAddr, name: &str, component: usize) {
     until("the picture is on air", PLAYER, || {
         let bright = colour(edge, name).into_iter().map(|it| it > 128);
         bright.eq((0..3).map(|it| it == component))
@@ -303,7 +304,7 @@ fn until_shows(edge: SocketAddr, name: &str, component: usize) {
 }
 
 /// Uploads an image of one colour, followed by a location.
-fn upload(api: &Api, slot: &str, colour: &str, codec: &str) {
+pub(super) fn upload(api: &Api, slot: &str, colour: &str, codec: &str) {
     let words = format!(
         "-v error -f lavfi -i color={colour}:s=320x180 -frames:v 1 -c:v {codec} -f image2pipe -"
     );
@@ -396,17 +397,15 @@ fn starting_soon_needs_no_rule_outlasts_a_restart_and_ends_without_a_problem() {
 #[test]
 fn starting_soon_is_refused_and_withdrawn_without_ffmpeg() {
     let server = serve("jobs.ffmpeg = '/missing/ffmpeg'");
+    server.tell("channel rehearse main");
     let (status, refusal) = server
         .api
-        .ask(r#"POST /channels/main {"starting_soon":true}"#);
+        .ask(r#"POST /channels/main {"rehearsal":false,"starting_soon":true}"#);
     assert!(
         status == 409 && refusal.to_string().contains("FFmpeg"),
         "{refusal}"
     );
-    assert_eq!(
-        server.api.must("GET /channels/main")["starting_soon"],
-        false
-    );
+    assert_eq!(server.api.must("GET /channels/main")["state"], "rehearsal");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use selvage_cluster_tests::lab::api::{READ_TOKEN, len};
 use selvage_cluster_tests::lab::camera::Camera;
-use selvage_cluster_tests::lab::numbered::record;
+use selvage_cluster_tests::lab::numbered::{Encoder, RATE, record, recorded};
 use selvage_cluster_tests::lab::peer::program;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
 use selvage_cluster_tests::lab::{Cluster, PLAYER, Process, SOON, ports, until, until_ok};
@@ -272,7 +272,8 @@ fn the_webhook_gets_the_events_of_its_outage_after_a_restart_and_after_a_crash()
             && !spool.exists()
     });
     let mut received = received();
-    received.retain(|it| it.starts_with("recording.") || it.starts_with("stream.began"));
+    let kinds = ["recording.began", "recording.ended", "stream.began"];
+    received.retain(|event| kinds.iter().any(|kind| event.starts_with(kind)));
     let of = |name| {
         ["stream.began", "recording.began", "recording.ended"].map(|it| format!("{it} live/{name}"))
     };
@@ -283,4 +284,77 @@ fn the_webhook_gets_the_events_of_its_outage_after_a_restart_and_after_a_crash()
         it
     });
     assert_eq!(received, expected.concat());
+}
+
+#[test]
+fn a_backend_learns_of_a_show_and_its_recording_once_across_a_rehearsal_two_failovers_and_a_crash()
+{
+    let (addr, folder) = (ports::free(1)[0], tempfile::tempdir().unwrap());
+    let (host, port) = (addr.ip().to_string(), addr.port().to_string());
+    let office = node(BACK_OFFICE, &[&host, &port, SECRET]);
+    let (valve, file) = (Valve::before(addr), folder.path().join("secret"));
+    std::fs::write(&file, SECRET).unwrap();
+    let keys = format!(
+        "events.url = 'http://{}/'\nevents.secret_file = {file:?}\nrecord.session_gap = '5s'",
+        valve.addr
+    );
+    let mut site = Cluster::plan(1, 2).origin_keys(&keys).start();
+    let api = &site.origin_api(0);
+    let created = api.must(r#"POST /channels {"name":"main","record":true,"rehearsal":true}"#);
+    let key = created["key"].as_str().unwrap();
+    let until_source = |source: &str| {
+        until("the encoder is on air", PLAYER, || {
+            api.must("GET /channels/main")["source"] == source
+        });
+    };
+    let main = Encoder::start(site.public(0), key, "live", 1);
+    until_source("main");
+    main.go_on(RATE);
+    api.must(r#"POST /channels/main {"rehearsal":false}"#);
+    let show = api.must("GET /broadcasts/latest?stream=live/main")["id"].take();
+    let backup = Encoder::start(site.public(1), &format!("{key}?priority=2"), "live", 2);
+    main.go_on(3 * RATE);
+    main.stop_sending();
+    until_source("backup");
+    let last = Encoder::start(site.public(0), &format!("{key}?priority=3"), "live", 3);
+    backup.go_on(2 * RATE);
+    backup.stop_sending();
+    until("the third encoder is recorded", PLAYER, || {
+        recorded(site.public(0), "main")
+            .is_ok_and(|frames| frames.iter().any(|frame| frame.session == last.session))
+    });
+    valve.set(Flow::Closed);
+    (site.edges.iter_mut().chain(&mut site.origins)).for_each(|node| node.process.kill());
+    site.origins[0].start_again();
+    valve.set(Flow::Open);
+
+    let is_ready = |event: &Value| event["type"] == "recording.ready" && event["broadcast"] == show;
+    until("the recording is ready", 2 * PLAYER, || {
+        printed(&office).iter().any(is_ready)
+    });
+    let (mut events, mut ids) = (printed(&office), BTreeSet::new());
+    events.retain(|event| ids.insert(event["id"].to_string()));
+    let of_show = events
+        .iter()
+        .filter(|event| event["channel"] == "main" && event["rehearsal"] == false);
+    let mut kinds = Vec::from_iter(
+        of_show
+            .inspect(|event| assert_eq!(event["broadcast"], show))
+            .map(summary),
+    );
+    kinds.retain(|kind| !kind.contains("paused") && !kind.contains("resumed"));
+    let expected = [
+        "broadcast.began live/main switched",
+        "broadcast.ended live/main off_air",
+        "recording.ready live/main off_air",
+    ];
+    assert_eq!(kinds, expected);
+    let first = events
+        .iter()
+        .find(|event| event["type"] == "stream.began")
+        .unwrap();
+    assert!(
+        first["rehearsal"] == true && first["broadcast"] != show,
+        "{first}"
+    );
 }

@@ -71,9 +71,10 @@ fn until_listed(site: &Cluster, id: u64) -> u64 {
 /// Records a publish that no later one joins.
 fn ended_session(site: &Cluster) -> u64 {
     let (live, id) = begin(site);
-    site.command(&site.api(0), "broadcast stop-recording live/rec latest");
     live.finish();
-    until_listed(site, id)
+    until_listed(site, id);
+    site.command(&site.api(0), "broadcast end live/rec latest");
+    id
 }
 
 #[test]
@@ -404,4 +405,17 @@ fn an_edge_of_the_previous_release_does_not_show_a_hidden_session() {
         r#"POST /broadcasts/{id}?stream=live/rec {{"visibility":"hidden"}}"#
     ));
     until("the session is hidden", SOON, || status() == 404);
+}
+
+#[test]
+fn the_benchmark_plays_its_recording() {
+    let words = "bench recordings --minutes 2 --bitrate 200k --seeks 2 --file";
+    let done = selvage_cluster_tests::lab::Process::selvage("bench", words.split(' ')).wait(PLAYER);
+    let report = done.well("bench").stdout;
+    assert!(
+        report
+            .lines()
+            .any(|line| line.trim_start().starts_with("2 ")),
+        "{report}"
+    );
 }

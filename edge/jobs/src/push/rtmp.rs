@@ -147,6 +147,7 @@ impl<'a> Destination<'a> {
                 Some(Err(error)) => Err(self.failure(&error)),
                 None => match linger.handle_tick(Instant::now().into_std()) {
                     Tick::End => break,
+                    Tick::Ping if super::is_ended(self.job) => break,
                     Tick::Nothing => Ok(()),
                     Tick::Ping => {
                         self = self.switch().await?;

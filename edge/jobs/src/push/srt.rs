@@ -26,6 +26,9 @@ struct Destination<'a> {
     skipping: Skipping,
 }
 
+/// How long the connection stays open for the last frames of a broadcast that an operator has ended.
+const DELIVERED_WITHIN: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// Pushes the stream until it has ended. SRT has no back pressure: the connection drops the frames for which it has no room.
 pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Result<(), Failure> {
     job.enter(State::Running);
@@ -37,7 +40,7 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
         packets: Vec::new(),
         skipping: Skipping::new(began),
     };
-    let mut linger = Linger::new(began);
+    let (mut linger, mut newest) = (Linger::new(began), began);
     let mut frames = Frames::new(job);
     frames.feed = frames.feed.with_audio_first();
     let mut ignore = |_: srt::Received<'_>| {};
@@ -46,7 +49,8 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
             // The step is first, so that it transmits each frame before the next one is read.
             biased;
             now = to.link.step(&mut ignore) => {
-                if linger.is_over(now?) {
+                let now = now?;
+                if linger.is_over(now) || now > newest + DELIVERED_WITHIN && super::is_ended(job) {
                     return Ok(());
                 }
                 None
@@ -56,6 +60,7 @@ pub(super) async fn send(job: &Job, mut reader: Reader, link: Link<'_>) -> Resul
         match next {
             Some(Next::Frame { frame, time }) => {
                 linger.handle_frame();
+                newest = Instant::now();
                 frames.push(job, &frame, time);
                 let mut is_key = false;
                 while let Some(frame) = frames.feed.poll() {

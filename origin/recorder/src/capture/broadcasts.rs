@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use recording::Segment;
 use recording::broadcast::{Broadcast, Clock, Label, Observation, Presence, heartbeat_ms};
 use settings::broadcast::{self, Setup};
-use settings::{Draft, past, stage};
+use settings::{Draft, past};
 use tokio::sync::{Notify, watch};
-use tracing::{debug, info};
+use tracing::debug;
 
 use crate::catalog::WRITES;
 use crate::{Folder, Repair};
@@ -100,7 +100,7 @@ impl Publish {
         let tables = all.raft.tables();
         let (newest, opening) = (
             broadcast::newest(&tables, key),
-            past::floor(&tables, key).opening,
+            past::destinations_floor(&tables, key).opening,
         );
         let awaits_first_frame = past::awaits_first_frame(&tables, key, seen);
         let is_at_border = awaits_first_frame || newest.is_some_and(|row| row.awaits_successor());
@@ -370,37 +370,6 @@ impl Broadcasts {
             while has_more {
                 let pruned = self.raft.transact(|it| Ok(broadcast::prune(it, now_ms())));
                 has_more = pruned.await.unwrap_or(false);
-            }
-        }
-    }
-
-    /// Returns channels with a manual start to their rehearsal, while this origin is the leader.
-    pub(crate) async fn rehearse_for_ever(&self, lead: watch::Receiver<Leadership>) {
-        let (mut awaiting, mut listed_at) = (Vec::new(), None);
-        loop {
-            tokio::time::sleep(REVIEW_EVERY).await;
-            let (tables, log) = (self.raft.tables(), self.folder.log());
-            if !lead.borrow().here || log == 0 {
-                continue;
-            }
-            let position = settings::position(&tables);
-            if std::mem::replace(&mut listed_at, position) != position {
-                awaiting = Vec::from_iter(stage::awaiting_end(&tables));
-            }
-            for name in &awaiting {
-                let rehearse = |draft: &mut Draft<'_>, is_published| {
-                    stage::rehearse_if_ended(draft, name, is_published, (log, now_ms()))
-                };
-                if rehearse(&mut Draft::new(&tables), false)
-                    && let Ok(published) = self.raft.streams(usize::MAX).await
-                {
-                    let path = name.path();
-                    let is_published = published.iter().any(|(key, _)| key.is_called(&path));
-                    let change = self.raft.transact(|it| Ok(rehearse(it, is_published)));
-                    if node::task::boxed(change).await.unwrap_or(false) {
-                        info!(%name, "a channel returns to its rehearsal");
-                    }
-                }
             }
         }
     }

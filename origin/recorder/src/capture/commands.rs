@@ -199,8 +199,8 @@ impl Recorder {
                         self.broadcasts().reconsider(Some(&key));
                         self.follow_order(hub, &key);
                     }
-                    let broadcast = path.key::<Broadcast>().map(settings::broadcast::stream_of);
-                    let broadcast = broadcast.or(path.key::<settings::past::Opening>());
+                    let row = (path.key::<Broadcast>()).or(path.key::<settings::past::Opening>());
+                    let broadcast = row.map(settings::broadcast::stream_of);
                     if let Some(key) = broadcast.and_then(stream_named) {
                         self.follow_broadcast(hub, &key);
                     }

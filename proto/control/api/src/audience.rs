@@ -119,7 +119,8 @@ impl<'a> Audiences<'a> {
     fn broadcast_id(&self, summary: &Summary) -> Option<Epoch> {
         let stream = StreamKey::at_path(VhostName::default_vhost(), &summary.stream).ok()?;
         let last = Epoch(summary.epoch);
-        settings::broadcast::id_at(self.tables, &stream, last, summary.seen_ms).or_else(|| {
+        let row = settings::broadcast::of_publish(self.tables, &stream, last, summary.seen_ms);
+        row.map(|row| row.public_id()).or_else(|| {
             let listed = self.tables.get::<Recording>(&stream.to_string()).row?;
             listed.id_during(&(summary.began * 1_000..=summary.seen_ms), last)
         })

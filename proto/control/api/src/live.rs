@@ -141,6 +141,16 @@ impl<'a> Live<'a> {
         }
     }
 
+    /// The encoders of a stream that are connected and not on air.
+    pub fn waiting(&self, path: &str) -> impl Iterator<Item = &Session> {
+        let all = self
+            .edges
+            .answers
+            .values()
+            .flat_map(|answer| &answer.publishes);
+        all.filter(move |session| session.is_standing_by && session.stream == path)
+    }
+
     /// The totals at `at_ms`, without the [origins](crate::cluster::add_origins). With `has_names`, also the epoch of each stream.
     #[must_use]
     pub fn overview(&self, has_names: bool, at_ms: u64) -> Overview {

@@ -28,6 +28,8 @@ pub struct Batch {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     events: VecDeque<Encoded>,
+    /// The source whose events are in the Raft log, and how many of them the log keeps. No other event displaces those.
+    pub(crate) stored: Option<(u32, u64)>,
     /// The newest event of each source.
     pub(crate) head: Cursor,
     /// The streams that have begun and not ended, by path and epoch.
@@ -85,7 +87,13 @@ impl Journal {
         if self.events.len() == EVENTS_MAX {
             // `events` is a ring buffer that writes to every slot in turn, so even its spare slots would take memory.
             self.events.shrink_to_fit();
-            self.events.pop_front();
+            let is_stored = |event: &Encoded| {
+                (self.stored).is_some_and(|(source, kept)| {
+                    event.source == source && event.number + kept > self.head.of(source)
+                })
+            };
+            let oldest = self.events.iter().position(|event| !is_stored(event));
+            self.events.remove(oldest.unwrap_or(0));
         }
         self.events.push_back(Encoded::of(&event));
         compress_older(&mut self.events);

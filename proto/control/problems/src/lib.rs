@@ -15,7 +15,8 @@
 //! 3. Send [`Node::report`] to every other origin, every [`Settings::report_every`] and after each change. The origin answers
 //!    with [`Node::handle_report`].
 //!
-//! Neither problems nor events use the Raft log, so they still work without a majority or a disk.
+//! Problems and these events do not use the Raft log, so they still work without a majority or a disk. Only the events about broadcasts
+//! come from that log ([`Node::handle_stored`]).
 //!
 //! [`silence`] decides whether a process still calls an origin that does not answer.
 

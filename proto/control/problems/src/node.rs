@@ -159,6 +159,33 @@ impl Node {
         });
     }
 
+    /// Takes events that every origin reads from the Raft log, which keeps the newest `kept` of them. The webhook has the events of
+    /// `source` up to the number `delivered`.
+    pub fn handle_stored(
+        &mut self,
+        (source, kept): (u32, u64),
+        events: Vec<Event>,
+        delivered: u64,
+    ) {
+        self.journal.stored = Some((source, kept));
+        self.note_delivered(&Cursor::from_iter([(source, delivered)]));
+        for event in events {
+            self.journal.merge(event);
+        }
+    }
+
+    /// The number of the newest event of a source, and of the newest one that the webhook has.
+    #[must_use]
+    pub fn progress_of(&self, source: u32) -> (u64, u64) {
+        (self.journal.head.of(source), self.delivered.of(source))
+    }
+
+    /// Whether this origin, or one that has reported to it, has a webhook.
+    #[must_use]
+    pub fn knows_webhook(&self) -> bool {
+        self.identity.has_webhook || self.peers.all.values().any(|peer| peer.has_webhook)
+    }
+
     /// The node is shutting down.
     pub const fn leave(&mut self) {
         self.is_leaving = true;

@@ -15,7 +15,7 @@ use recording::{Marks, Recording, Segment, Started, Witnessed};
 pub use self::conversion::{convert, unconverted};
 pub(crate) use self::withdrawals::withdrawals;
 use crate::channel::Channel;
-use crate::{chat, erasure, past, record, rendition};
+use crate::{chat, erasure, events, past, rendition, stage};
 
 /// How long the row of a broadcast stays after its end, also without a recording.
 const KEPT_MS: u64 = 90 * DAY_MS;
@@ -82,19 +82,30 @@ pub fn of_epoch(tables: &Tables, stream: &StreamKey, epoch: Epoch, log: u64) -> 
     Vec::from_iter(recent.filter(|it| it.log == log && it.has_epoch(epoch)))
 }
 
-/// The ID of the broadcast that a publish belonged to at a wall time.
+/// The broadcast that a publish belonged to at a wall time.
 #[must_use]
-pub fn id_at(tables: &Tables, stream: &StreamKey, epoch: Epoch, wall_ms: u64) -> Option<Epoch> {
-    let recent = opened(tables, stream).take_while(|it| it.last_epoch() >= epoch);
-    let mut rows = recent.filter(|it| it.has_epoch(epoch) && it.was_on_air(wall_ms));
+pub fn of_publish(
+    tables: &Tables,
+    stream: &StreamKey,
+    epoch: Epoch,
+    wall_ms: u64,
+) -> Option<Broadcast> {
+    let recent = opened(tables, stream).take_while(|row| row.last_epoch() >= epoch);
+    let mut rows = recent.filter(|row| row.has_epoch(epoch) && row.was_on_air(wall_ms));
     // A broadcast that began within the publish has another ID than its first epoch.
-    let row = rows.find(|it| it.began_ms <= wall_ms || it.id <= epoch);
-    let row = row.or_else(|| {
+    let row = rows.find(|row| row.began_ms <= wall_ms || row.id <= epoch);
+    row.or_else(|| {
         let keys = tables.keys::<Broadcast>(&format!("{stream}\t1"));
         let mut adopted = keys.filter_map(|key| tables.get::<Broadcast>(key).row);
         adopted.find(|row| row.has_epoch(epoch) && row.was_on_air(wall_ms))
-    });
-    Some(row?.public_id())
+    })
+}
+
+/// The broadcast that was on air or paused at a wall time.
+#[must_use]
+pub fn open_at(tables: &Tables, stream: &StreamKey, wall_ms: u64) -> Option<Broadcast> {
+    let row = opened(tables, stream).find(|row| row.began_ms <= wall_ms)?;
+    (wall_ms <= row.open_until_ms().unwrap_or(row.aired_ms)).then_some(row)
 }
 
 /// What the [followed tables](crate::follow) say about who gets the stream's segments. The catalog may open more.
@@ -185,7 +196,10 @@ pub fn interrupted(
 
 /// Stores a row.
 pub fn put(draft: &mut Draft<'_>, stream: &StreamKey, row: &Broadcast) {
-    draft.put(&key(stream, row), Some(row));
+    let key = key(stream, row);
+    let before = draft.peek().get::<Broadcast>(&key).row;
+    draft.put(&key, Some(row));
+    events::note(draft, (&key, stream), before.as_ref(), row);
     if let Some(name) = ChannelName::of(stream)
         && newest(draft.peek(), stream).as_ref() == Some(row)
         && (draft.get::<Channel>(name.as_str())).is_some_and(|it| it.settings.chat)
@@ -226,7 +240,6 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
             true => Visibility::Hidden,
             false => visibility(it.settings.private),
         }),
-        command_ms: record::time_of(draft.peek(), stream),
     };
     let before = newest(draft.peek(), stream);
     if let Some(row) = &before {
@@ -264,7 +277,7 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
         .iter()
         .any(|it| it.presence == Presence::OnAir && it.last_epoch() == seen.epoch)
     {
-        Channel::edit(draft, stream, |it| it.settings.starting_soon = false);
+        stage::note_encoder(draft, stream, seen.at_ms);
     }
 }
 

@@ -64,6 +64,9 @@ pub struct Cues {
     /// The epochs of the last encoder, and of the fallback after it, of the broadcast that an operator has ended last.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ended: Option<(u64, u64)>,
+    /// See [`State::holds_encoders`](crate::show::State::holds_encoders).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub holds_encoders: bool,
 }
 
 /// What one rule does with a channel's stream.

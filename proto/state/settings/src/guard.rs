@@ -10,10 +10,10 @@ use ledger::limits::KEYS_MAX;
 use ledger::tables::{Draft, Tables};
 use serde::{Deserialize, Serialize};
 
-use crate::Refusal;
 use crate::channel::Channel;
 use crate::issued::{self, Key};
 use crate::row::json_table;
+use crate::{Refusal, rule};
 
 /// The most paths that one transaction closes.
 const CLOSED_MAX: usize = 200;
@@ -37,6 +37,11 @@ json_table!(ClosedPath, "closed-paths");
 impl ClosedPath {
     pub(crate) fn actions(&self) -> Vec<Verb> {
         issued::verbs(self.may)
+    }
+
+    /// Whether this row, whose key is `on`, keeps viewers without a key from the stream at `path`.
+    fn closes(&self, on: &str, path: &str) -> bool {
+        self.may & issued::PLAY != 0 && closed_paths::has_stream(on, path)
     }
 }
 
@@ -62,7 +67,8 @@ pub fn forget_script(draft: &mut Draft<'_>, app: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Closes the path of a new key for those of the key's actions that are open by default.
+/// Closes the path of a new key for those of the key's actions that are open by default. Turns off the destinations of the streams
+/// that were open until now.
 pub(crate) fn close(draft: &mut Draft<'_>, key: &Key) -> Result<(), Refusal> {
     let (on, may) = (row_key(&key.on), key.may & issued::bits(&OPEN_BY_DEFAULT));
     if may == 0 {
@@ -80,8 +86,16 @@ pub(crate) fn close(draft: &mut Draft<'_>, key: &Key) -> Result<(), Refusal> {
             "keys have closed {KEYS_MAX} paths already: open some with selvage key open"
         )));
     }
-    let may = may | before.map_or(0, |row| row.may);
-    draft.put(&on, Some(&ClosedPath { may }));
+    let before = before.map_or(0, |row| row.may);
+    if may & !before & issued::PLAY != 0 {
+        let tables = draft.peek().clone();
+        let is_closed = |path: &str| {
+            let mut rows = tables.rows::<ClosedPath>();
+            closed_paths::has_stream(&on, path) && !rows.any(|(on, row)| row.closes(on, path))
+        };
+        rule::stop_pushes(draft, is_closed)?;
+    }
+    draft.put(&on, Some(&ClosedPath { may: may | before }));
     Ok(())
 }
 
@@ -126,7 +140,7 @@ pub fn needs_key(tables: &Tables, channel: &ChannelName) -> bool {
         |on: &&str| !on.contains('/') || on.contains('*') || on.contains(channel.as_str());
     let closes = |on: &str| {
         let row = tables.get::<ClosedPath>(on).row.unwrap_or_default();
-        row.may & issued::PLAY != 0 && closed_paths::has_stream(on, &channel.path())
+        row.closes(on, &channel.path())
     };
     tables.keys::<ClosedPath>("").filter(may_fit).any(closes)
 }

@@ -10,7 +10,8 @@
 //! | [`broadcast`] | the broadcasts of channels and recorded streams |
 //! | [`erasure`] | the deletions of whole recordings |
 //! | [`inheritance`] | the recordings that deleted channels have left |
-//! | [`stage`] | a channel's rehearsal, and "starting soon" |
+//! | [`stage`] | the state of a channel's [`show`] |
+//! | [`events`] | the events about broadcasts |
 //! | [`past`] | where the open frames of a live stream begin |
 //! | [`chat`] | the broadcast that has a channel's open chat |
 //! | [`link`] | the share links and previews of channels |
@@ -38,6 +39,7 @@ mod command;
 pub mod deployment;
 pub mod durable;
 pub mod erasure;
+pub mod events;
 pub mod follow;
 pub mod guard;
 pub mod inheritance;
@@ -54,6 +56,7 @@ pub mod rendition;
 pub mod request;
 mod row;
 pub mod rule;
+pub mod show;
 pub mod stage;
 mod sweep;
 #[cfg(test)]

@@ -5,8 +5,9 @@
 //! 2. The origin that carries an encoder's publish asks the publisher's edge for its next frame, and stores that as the first open
 //!    frame. A broadcast that begins within the publish has the same first frame.
 //! 3. Renditions and fallbacks are made of other frames, and may be seconds behind. So their jobs begin a new publish instead.
+//!
+//! A channel has a second row for its destinations. Turning a destination on writes that row, which leaves the viewers undisturbed.
 
-use access::channel::ChannelName;
 use bytes::Bytes;
 use ledger::tables::{Draft, Schema, Tables};
 use model::leb128::{put, take};
@@ -45,7 +46,22 @@ impl Schema for Opening {
 /// Where the open frames of a stream begin. A rendition that a job makes has the opening of its source.
 #[must_use]
 pub fn floor(tables: &Tables, stream: &StreamKey) -> Floor {
-    let read = tables.get::<Opening>(&stream.source().to_string());
+    read(tables, &stream.source().to_string())
+}
+
+/// Where the frames begin that a destination of the stream may get. No floor of the stream is newer.
+#[must_use]
+pub fn destinations_floor(tables: &Tables, stream: &StreamKey) -> Floor {
+    floor(tables, stream).max(read(tables, &destinations_key(stream)))
+}
+
+/// Names of streams have no control characters, so this is no stream's own key.
+fn destinations_key(stream: &StreamKey) -> String {
+    format!("{stream}\tdestinations")
+}
+
+fn read(tables: &Tables, key: &str) -> Floor {
+    let read = tables.get::<Opening>(key);
     match read.row {
         None => Floor::default(),
         Some(Opening(None)) => Floor {
@@ -69,33 +85,58 @@ pub fn may_open(tables: &Tables, stream: &StreamKey) -> bool {
 
 /// Closes all frames that a stream and its renditions have had so far.
 pub fn close(draft: &mut Draft<'_>, stream: &StreamKey) {
-    let channel = ChannelName::of(stream).zip(Channel::of(draft.peek(), stream));
-    let published = (channel.iter()).flat_map(|(name, row)| rendition::streams(name, row));
-    for stream in published.chain([stream.clone()]) {
+    for stream in rendition::with_renditions(draft.peek(), stream) {
         draft.overwrite(&stream.to_string(), &Opening(None));
     }
 }
 
-/// Whether an observed publish is closed until its first open frame is stored.
-#[must_use]
-pub fn awaits_first_frame(tables: &Tables, stream: &StreamKey, seen: &Observation) -> bool {
-    let floor = floor(tables, stream);
-    seen.epoch < floor.opening
-        && floor.first.is_none_or(|first| first.epoch < seen.epoch)
-        && seen.presence == Presence::OnAir
-        && !seen.is_fallback
+/// Closes all frames that a channel's stream has had so far to the destinations that have not begun yet.
+pub(crate) fn close_to_destinations(draft: &mut Draft<'_>, stream: &StreamKey) {
+    draft.overwrite(&destinations_key(stream), &Opening(None));
 }
 
-/// Stores the first open frame of a publish that awaits it. Returns false if the observation is too old to name that frame.
+/// Removes the row for the destinations of a channel that is deleted.
+pub(crate) fn forget_destinations(draft: &mut Draft<'_>, stream: &StreamKey) {
+    draft.remove::<Opening>(&destinations_key(stream));
+}
+
+/// Whether an observed publish is closed to some audience until its first open frame is stored.
+#[must_use]
+pub fn awaits_first_frame(tables: &Tables, stream: &StreamKey, seen: &Observation) -> bool {
+    awaiting(tables, stream, seen).next().is_some()
+}
+
+/// The keys and the openings of the rows that lack the first open frame of a publish.
+fn awaiting(
+    tables: &Tables,
+    stream: &StreamKey,
+    seen: &Observation,
+) -> impl Iterator<Item = (String, Epoch)> {
+    let is_open = |floor: Floor| {
+        floor.opening <= seen.epoch || floor.first.is_some_and(|first| seen.epoch <= first.epoch)
+    };
+    let is_outdated = seen.is_fallback && seen.epoch < floor(tables, stream).opening;
+    let has_frames = seen.presence == Presence::OnAir && !is_outdated;
+    let keys = has_frames.then(|| [stream.to_string(), destinations_key(stream)]);
+    keys.into_iter().flatten().filter_map(move |key| {
+        let floor = read(tables, &key);
+        (!is_open(floor)).then_some((key, floor.opening))
+    })
+}
+
+/// Stores the first open frame of a publish that awaits it. Returns false if the viewers await that frame, and the observation is too
+/// old to name it.
 pub(crate) fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation) -> bool {
-    if !awaits_first_frame(draft.peek(), stream, seen) {
-        return true;
-    }
-    let is_counted = seen.opening == floor(draft.peek(), stream).opening;
-    if is_counted {
-        let (epoch, seq) = (seen.epoch, seen.next);
-        let row = Opening(Some((seen.opening, Position { epoch, seq })));
-        draft.put(&stream.to_string(), Some(&row));
+    let (epoch, seq, mut is_counted) = (seen.epoch, seen.next, true);
+    for (key, opening) in Vec::from_iter(awaiting(draft.peek(), stream, seen)) {
+        if opening <= seen.opening {
+            draft.put(
+                &key,
+                Some(&Opening(Some((opening, Position { epoch, seq })))),
+            );
+        } else if key == stream.to_string() {
+            is_counted = false;
+        }
     }
     is_counted
 }

@@ -36,6 +36,14 @@ pub fn streams(name: &ChannelName, row: &Channel) -> impl Iterator<Item = Stream
     row.suffixes.iter().flat_map(stream)
 }
 
+/// A stream, followed by the renditions of its channel.
+#[must_use]
+pub fn with_renditions(tables: &Tables, stream: &StreamKey) -> Vec<StreamKey> {
+    let channel = ChannelName::of(stream).zip(Channel::of(tables, stream));
+    let published = channel.iter().flat_map(|(name, row)| streams(name, row));
+    std::iter::once(stream.clone()).chain(published).collect()
+}
+
 /// Adds the suffixes of `rules` to some of the channels that lack them. The next call continues with the others.
 pub fn learn(draft: &mut Draft<'_>, rules: &[Suffixes]) {
     if rules.is_empty() || crate::position(draft.peek()).is_none() {

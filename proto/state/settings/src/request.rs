@@ -219,12 +219,8 @@ impl Edit<'_, '_> {
 
     fn set(&mut self, mut row: Channel, settings: &Changes) -> Result<(), Refusal> {
         let (stream, mut settings) = (self.name.stream(), settings.clone());
-        stage::complete(self.draft, (&stream, &mut row), &mut settings, self.now_ms)?;
-        if let Some(is_on) = settings.record {
-            let previous = record::of(self.draft.peek(), &self.name.stream()).max(row.record);
-            row.record = Some(record::Command::after(previous, is_on, self.now_ms));
-            self.changed.record = row.record;
-        }
+        let audience = |settings: &Settings| (settings.private, settings.rehearsal);
+        let before @ (was_private, was_rehearsal) = audience(&row.settings);
         // An operator repeats such a request until all edges have confirmed it.
         let enforced = [
             settings.private,
@@ -233,11 +229,15 @@ impl Edit<'_, '_> {
             settings.rehearsal,
         ];
         self.changed.concerns_edges = enforced.iter().any(Option::is_some);
+        stage::handle_request(self.draft, (&stream, &mut row), &mut settings, self.now_ms)?;
+        if let Some(is_on) = settings.record {
+            let previous = record::of(self.draft.peek(), &self.name.stream()).max(row.record);
+            row.record = Some(record::Command::after(previous, is_on, self.now_ms));
+            self.changed.record = row.record;
+        }
         if let Some(is_allowed) = settings.allow_cdn {
             row.pass_secret = settings.pass_secret.filter(|_| is_allowed);
         }
-        let audience = |it: &Settings| (it.private, it.rehearsal);
-        let before @ (was_private, was_rehearsal) = audience(&row.settings);
         row.settings = settings.apply(row.settings);
         self.changed.has_switched = audience(&row.settings) != before;
         if self.changed.has_switched {
@@ -265,15 +265,8 @@ impl Edit<'_, '_> {
     fn stop_destinations(&mut self, row: &Channel) -> Result<(), Refusal> {
         let streams = rendition::streams(self.name, row).chain([self.name.stream()]);
         let paths = Vec::from_iter(streams.map(|stream| stream.path()));
-        self.draft.depend_on::<rule::Row>("");
-        for rule::Stored { rule, .. } in rule::all(self.draft.peek()) {
-            let only = rule.about.streams.only();
-            let is_own = paths.iter().any(|path| only == Some(path));
-            if is_own && rule.about.kind == Kind::Push && !rule.definition.is_off {
-                rule::switch(self.draft, &rule.about.name, false)?;
-                self.changed.stopped_rules.push(rule.about.name);
-            }
-        }
+        let is_own = |path: &str| paths.iter().any(|own| own == path);
+        self.changed.stopped_rules = rule::stop_pushes(self.draft, is_own)?;
         Ok(())
     }
 
@@ -298,6 +291,7 @@ impl Edit<'_, '_> {
         if row.settings.private || row.settings.rehearsal {
             past::close(self.draft, &stream);
         }
+        past::forget_destinations(self.draft, &stream);
         if !with_recording {
             broadcast::hide_all(self.draft, &stream, Visibility::Public, self.now_ms);
         }

@@ -8,8 +8,8 @@ use jobs::{Definition, Kind, Rule};
 use ledger::tables::{Draft, Schema, Tables};
 use model::LogIndex;
 
-use crate::Refusal;
 use crate::channel::{Channel, Job};
+use crate::{Refusal, past};
 
 /// A rule with its state.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -110,6 +110,12 @@ pub fn add(draft: &mut Draft<'_>, rule: &Rule) -> Result<(), Refusal> {
         Some(_) | None => {}
     }
     remove(draft, name);
+    let channel = channel_of(rule).filter(|name| draft.get::<Channel>(name.as_str()).is_some());
+    if let Some(channel) =
+        channel.filter(|_| rule.about.kind == Kind::Push && !rule.definition.is_off)
+    {
+        past::close_to_destinations(draft, &channel.stream());
+    }
     let job = Job {
         definition: rule.definition.clone(),
         written: restored_at(draft.peek()).0,
@@ -142,12 +148,34 @@ pub fn remove(draft: &mut Draft<'_>, name: &str) -> bool {
     true
 }
 
-/// Starts a push that is [paused](Stored::is_paused) or [off](Definition::is_off). Returns whether the rule was either.
+/// Starts a push that is [paused](Stored::is_paused). Returns whether the rule was paused.
 ///
 /// # Errors
-/// There is no such rule.
+/// There is no such rule, or the push is [off](Definition::is_off).
 pub fn resume(draft: &mut Draft<'_>, name: &str) -> Result<bool, Refusal> {
+    let is_off = |stored: &Stored| stored.rule.about.name == name && stored.rule.definition.is_off;
+    if read_all(draft).iter().any(is_off) {
+        return Err(Refusal::Refused(format!(
+            "{name} is off: turn it on with selvage channel destination on, or add the rule again"
+        )));
+    }
     switch(draft, name, true)
+}
+
+/// Turns off the pushes that name one of the closed streams. Returns their names.
+pub(crate) fn stop_pushes(
+    draft: &mut Draft<'_>,
+    is_closed: impl Fn(&str) -> bool,
+) -> Result<Vec<String>, Refusal> {
+    let mut stopped = Vec::new();
+    for Stored { rule, .. } in read_all(draft) {
+        let is_on = rule.about.kind == Kind::Push && !rule.definition.is_off;
+        if is_on && rule.about.streams.only().is_some_and(&is_closed) {
+            switch(draft, &rule.about.name, false)?;
+            stopped.push(rule.about.name);
+        }
+    }
+    Ok(stopped)
 }
 
 /// Turns a push on or off, which also ends its pause. Returns whether the rule has changed.

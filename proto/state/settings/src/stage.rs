@@ -1,9 +1,5 @@
-//! The stages of a channel before its broadcast: the rehearsal, and "starting soon".
-//!
-//! | stage | begins | ends |
-//! |---|---|---|
-//! | rehearsal | by a request; with `manual_start` also when a broadcast has ended | by a request |
-//! | starting soon | by a request, unless an encoder is on air | by a request, or when an encoder is on air |
+//! Keeps the state of a channel's [show](crate::show) in its rows. The channel's row has what the operator wants, and the newest
+//! broadcast tells off air, live and paused apart.
 //!
 //! Both ends of a rehearsal end the open broadcast, so a rehearsal is a hidden broadcast of its own.
 
@@ -12,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use access::channel::ChannelName;
 use ledger::tables::{Draft, Tables};
 use model::{Epoch, StreamKey};
-use recording::broadcast::{Broadcast, Presence};
+use recording::broadcast::{Broadcast, Ending, Presence};
 
-use crate::channel::{Changes, Channel};
+use crate::channel::{Changes, Channel, Job};
+use crate::show::{Input, Situation, State};
 use crate::{Refusal, broadcast, record, rendition};
 
 /// The stages of all channels, by the paths of their streams.
@@ -52,84 +49,180 @@ pub fn all(tables: &Tables) -> Stages {
     stages
 }
 
-/// Completes a request with what follows from its stages, and notes its cues.
+/// The state of a channel's show at a wall time.
+#[must_use]
+pub fn state(tables: &Tables, stream: &StreamKey, row: &Channel, now_ms: u64) -> State {
+    let open = broadcast::newest(tables, stream).filter(|newest| is_open(newest, now_ms));
+    state_with(row, open.as_ref())
+}
+
+fn is_open(row: &Broadcast, now_ms: u64) -> bool {
+    row.ending(row.log, now_ms).is_none() || row.awaits_successor()
+}
+
+fn state_with(row: &Channel, open: Option<&Broadcast>) -> State {
+    let (settings, holds) = (&row.settings, row.cues.holds_encoders);
+    match open.map(|open| open.presence) {
+        _ if settings.rehearsal => State::Rehearsal,
+        _ if settings.starting_soon && holds => State::Holding,
+        _ if settings.starting_soon => State::StartingSoon,
+        _ if holds => State::Ended,
+        Some(Presence::OnAir) => State::Live,
+        Some(Presence::Covered | Presence::Lost | Presence::Left) => State::Paused,
+        None => State::OffAir,
+    }
+}
+
+/// Changes a channel's row by one input. `open` is the channel's open broadcast.
+fn step(row: &mut Channel, open: Option<&Broadcast>, input: Input) -> Result<(), Refusal> {
+    let situation = Situation {
+        is_manual: row.settings.manual_start,
+        encoder: open.map_or(Presence::Left, |open| open.presence),
+    };
+    let next = state_with(row, open).after(input, situation)?;
+    row.settings.rehearsal = next == State::Rehearsal;
+    row.settings.starting_soon = next.shows_poster();
+    row.cues.holds_encoders = next.holds_encoders();
+    Ok(())
+}
+
+/// Stores the state after an input that is no request, and so is never refused.
+fn handle(draft: &mut Draft<'_>, stream: &StreamKey, input: Input, now_ms: u64) {
+    let open = broadcast::newest(draft.peek(), stream).filter(|newest| is_open(newest, now_ms));
+    Channel::edit(draft, stream, |row| drop(step(row, open.as_ref(), input)));
+}
+
+/// Carries out the part of a request that concerns the show, and takes that part out of `changes`.
 ///
 /// # Errors
-/// The request would put the poster on air beside an encoder.
-pub(crate) fn complete(
+/// The show's state refuses the request.
+pub(crate) fn handle_request(
     draft: &mut Draft<'_>,
     (stream, row): (&StreamKey, &mut Channel),
     changes: &mut Changes,
     now_ms: u64,
 ) -> Result<(), Refusal> {
-    if changes
-        .rehearsal
-        .or(changes.manual_start)
-        .or(changes.starting_soon)
-        .is_none()
-    {
+    let (rehearsal, starting_soon) = (changes.rehearsal.take(), changes.starting_soon.take());
+    let manual_start = changes.manual_start.take();
+    if rehearsal.or(manual_start).or(starting_soon).is_none() {
         return Ok(());
     }
     let newest = broadcast::read_newest(draft, stream);
-    let id = newest.as_ref().map_or(0, |it| it.id.0);
-    let open = newest.filter(|it| it.ending(it.log, now_ms).is_none() || it.awaits_successor());
-    let presence = open.as_ref().map_or(Presence::Left, |it| it.presence);
-    if changes.starting_soon == Some(true) {
-        if presence == Presence::OnAir {
-            let why =
-                "an encoder is on air, and the poster would not replace it: stop the encoder first";
-            return Err(Refusal::Refused(why.to_owned()));
-        }
+    let id = newest.as_ref().map_or(0, |newest| newest.id.0);
+    let open = newest.as_ref().filter(|newest| is_open(newest, now_ms));
+    let before = state_with(row, open);
+    if manual_start == Some(!row.settings.manual_start) {
+        row.settings.manual_start ^= true;
+        step(row, open, Input::ChangeStart)?;
+        let is_running = open.is_some_and(|open| open.presence != Presence::Left);
+        row.cues.live_after = id.saturating_sub(is_running.into());
+    }
+    let inputs: &[Input] = match (rehearsal, starting_soon) {
+        (Some(true), _) => &[Input::Rehearse],
+        (_, Some(true)) => &[Input::StartSoon],
+        (Some(false), Some(false)) => &[Input::TakeOffAir, Input::GoLive],
+        (Some(false), None) => &[Input::GoLive],
+        (None, Some(false)) => &[Input::TakeOffAir],
+        (None, None) => &[],
+    };
+    for input in inputs {
+        step(row, open, *input)?;
+    }
+    if inputs == [Input::StartSoon] {
         row.cues.starting_ms = now_ms.max(row.cues.starting_ms + 1);
     }
-    if changes.manual_start == Some(!row.settings.manual_start) {
-        match presence {
-            Presence::Left => changes.rehearsal = changes.rehearsal.or(changes.manual_start),
-            Presence::OnAir | Presence::Covered | Presence::Lost => {}
-        }
-        row.cues.live_after = id.saturating_sub((presence != Presence::Left).into());
-    }
-    if row.settings.rehearsal && changes.rehearsal == Some(false) {
+    if before == State::Rehearsal && !row.settings.rehearsal {
         row.cues.live_after = id;
         // The broadcast would inherit the stop of the rehearsal's recording.
-        if open.is_some_and(|it| it.is_stopped(record::time_of(draft.peek(), stream))) {
+        if open.is_some_and(|open| open.is_stopped(record::time_of(draft.peek(), stream))) {
             changes.record.get_or_insert(true);
         }
     }
     Ok(())
 }
 
-/// The channels that return to their rehearsal when their broadcast ends.
-pub fn awaiting_end(tables: &Tables) -> impl Iterator<Item = ChannelName> {
-    let rows = Channel::all(tables);
-    rows.filter(|(_, it)| it.settings.manual_start && !it.settings.rehearsal)
-        .map(|(name, _)| name)
+/// An encoder is on air.
+pub(crate) fn note_encoder(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u64) {
+    handle(draft, stream, Input::EncoderSends, now_ms);
 }
 
-/// Returns a channel with a manual start to its rehearsal if its broadcast has ended. Returns whether that has happened.
-///
-/// The row of a running broadcast also expires while the origins lack a majority, so `is_published` must be known, too.
-pub fn rehearse_if_ended(
+/// An operator ends the stream's broadcast; see [`ended`](crate::channel::Cues::ended). Call this before the broadcast is closed.
+pub fn note_end(
+    draft: &mut Draft<'_>,
+    stream: &StreamKey,
+    (encoder, last): (Epoch, Epoch),
+    now_ms: u64,
+) {
+    handle(draft, stream, Input::End, now_ms);
+    Channel::edit(draft, stream, |row| {
+        row.cues.ended = Some((encoder.0, last.0));
+    });
+}
+
+/// Whether a new encoder of a channel, or of one of its published renditions, must wait for the operator.
+#[must_use]
+pub fn holds_encoders(tables: &Tables, stream: &StreamKey) -> bool {
+    let source = rendition::source(tables, stream).map(|name| name.stream());
+    Channel::of(tables, source.as_ref().unwrap_or(stream))
+        .is_some_and(|row| state_with(&row, None).holds_encoders())
+}
+
+/// The channels whose state a [timeout](time_out) may change, each with whether it is [ended](State::Ended).
+pub fn awaiting_timeout(tables: &Tables) -> impl Iterator<Item = (ChannelName, bool)> {
+    Channel::all(tables).filter_map(|(name, row)| {
+        let state = state_with(&row, None);
+        let is_ended = state == State::Ended;
+        (is_ended || row.settings.manual_start && state == State::OffAir)
+            .then_some((name, is_ended))
+    })
+}
+
+/// What the Raft leader has seen of a channel's encoders.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Encoders {
+    /// The stream is published. The row of a running broadcast also expires while the origins lack a majority.
+    pub is_published: bool,
+    /// No encoder has waited for the operator for `record.session_gap`.
+    pub have_given_up: bool,
+}
+
+/// Prepares a channel for its next show once no encoder is expected back. Returns whether the channel's row has changed.
+pub fn time_out(
     draft: &mut Draft<'_>,
     name: &ChannelName,
-    is_published: bool,
+    encoders: Encoders,
     (log, now_ms): (u64, u64),
 ) -> bool {
-    let Some(row) = draft.get::<Channel>(name.as_str()) else {
+    let (stream, Some(mut row)) = (name.stream(), draft.get::<Channel>(name.as_str())) else {
         return false;
     };
-    let has_ended = |it: Broadcast| {
-        let may_run = is_published && matches!(it.presence, Presence::OnAir | Presence::Covered);
-        it.id.0 > row.cues.live_after && it.ending(log, now_ms).is_some() && !may_run
+    let has_ended = |newest: Broadcast| {
+        let was_running = matches!(newest.presence, Presence::OnAir | Presence::Covered);
+        newest.id.0 > row.cues.live_after
+            && newest.ending(log, now_ms).is_some()
+            && !(encoders.is_published && was_running)
     };
-    let is_due = row.settings.manual_start
-        && !row.settings.rehearsal
-        && !row.settings.starting_soon
-        && broadcast::read_newest(draft, &name.stream()).is_some_and(has_ended);
-    if is_due {
-        Channel::edit(draft, &name.stream(), |it| it.settings.rehearsal = true);
+    let before = state_with(&row, None);
+    let is_due = if before == State::Ended {
+        // A camera that is unreachable now sends again by itself.
+        let is_camera = |job: &Job| job.definition.kind == jobs::Kind::Pull;
+        encoders.have_given_up && !row.jobs.iter().any(is_camera)
+    } else {
+        broadcast::read_newest(draft, &stream).is_some_and(has_ended)
+    };
+    let has_changed =
+        is_due && step(&mut row, None, Input::TimeOut).is_ok() && state_with(&row, None) != before;
+    if has_changed {
+        draft.put(name.as_str(), Some(&row));
     }
-    is_due
+    has_changed
+}
+
+/// Whether an operator has ended a channel's newest broadcast, and no poster has followed.
+#[must_use]
+pub fn is_over(tables: &Tables, stream: &StreamKey) -> bool {
+    broadcast::newest(tables, stream).is_some_and(|newest| newest.ending == Some(Ending::Ended))
+        && Channel::of(tables, stream).is_some_and(|row| !row.settings.starting_soon)
 }
 
 /// Whether an operator has ended the broadcast of this publish. Such a publish is not lost, so nobody waits for its return.
@@ -137,13 +230,4 @@ pub fn rehearse_if_ended(
 pub fn has_ended(tables: &Tables, stream: &StreamKey, epoch: Epoch) -> bool {
     let ended = Channel::of(tables, stream).and_then(|it| it.cues.ended);
     ended.is_some_and(|(encoder, last)| (encoder..=last).contains(&epoch.0))
-}
-
-/// An operator ends the stream's broadcast; see [`ended`](crate::channel::Cues::ended). An encoder that reconnects at once must find the rehearsal.
-pub fn note_end(draft: &mut Draft<'_>, stream: &StreamKey, (encoder, last): (Epoch, Epoch)) {
-    Channel::edit(draft, stream, |it| {
-        it.cues.ended = Some((encoder.0, last.0));
-        it.settings.rehearsal |= it.settings.manual_start;
-        it.settings.starting_soon = false;
-    });
 }

@@ -3,9 +3,11 @@
 mod changes;
 mod chats;
 mod closures;
+mod events;
 mod following;
 mod migration;
 mod outlets;
+mod shows;
 mod stages;
 mod withdrawals;
 

@@ -17,7 +17,7 @@ use std::ops::RangeInclusive;
 
 use model::{Epoch, Position};
 
-pub use self::course::{Clock, Observation, Terms, heartbeat_ms, label, observe};
+pub use self::course::{Clock, Observation, TAKEOVER_MS, Terms, heartbeat_ms, label, observe};
 pub(crate) use self::id::long_id;
 pub use self::trim::{Bound, Part, Trim};
 pub use crate::label::{Label, Visibility};
@@ -62,9 +62,12 @@ pub struct Broadcast {
     pub(crate) earlier_dates: Option<RangeInclusive<u64>>,
     /// Who was last seen to publish.
     pub presence: Presence,
-    pub(crate) ending: Option<Ending>,
+    /// Why the broadcast was closed. [`Self::ending`] also knows whether its time is over.
+    pub ending: Option<Ending>,
     pub(crate) is_private: bool,
     pub(crate) is_hidden: bool,
+    /// The broadcast began while its channel was in rehearsal.
+    pub is_rehearsal: bool,
     /// Grows with each change of the visibility, so that a label tells whether it is newer than a restored row.
     pub(crate) revision: u64,
     /// Empty if there is none.
@@ -221,6 +224,9 @@ impl Broadcast {
     /// The next publish opens another broadcast.
     pub fn close(&mut self, why: Ending, now_ms: u64) {
         let has_expired = self.presence != Presence::OnAir && self.open_until_ms < now_ms;
+        if self.presence == Presence::OnAir && self.ending(self.log, now_ms).is_none() {
+            self.aired_ms = self.aired_ms.max(now_ms);
+        }
         self.ending
             .get_or_insert(if has_expired { Ending::OffAir } else { why });
     }

@@ -50,6 +50,7 @@
 //!     span: None,
 //!     record: None,
 //!     priority: None,
+//!     must_wait: false,
 //! };
 //! placement.publish(PublicationId(1), request);
 //! let mut claims = 0;

@@ -25,6 +25,14 @@ pub enum Outlet {
     Player,
 }
 
+impl Grant<Play> {
+    /// Whether an [`Outlet::Destination`] holds the grant.
+    #[must_use]
+    pub const fn is_for_destination(&self) -> bool {
+        matches!(self.granted.terms.outlet, Some(Outlet::Destination(_)))
+    }
+}
+
 impl Gate {
     /// Sets the destinations of a channel that are off. Returns whether grants must be reviewed.
     pub fn set_stopped_destinations(&mut self, name: ChannelName, rules: Vec<String>) -> bool {

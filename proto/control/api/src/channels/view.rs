@@ -16,6 +16,8 @@ pub struct View<'a> {
     pub name: &'a ChannelName,
     /// The channel's row.
     pub row: &'a Channel,
+    /// The state of the channel's show.
+    pub state: settings::show::State,
     /// Whether broadcasts are recorded.
     pub record: bool,
     /// See [`settings::guard::needs_key`].
@@ -35,10 +37,15 @@ impl View<'_> {
             page: format!("/{path}"),
             created: row.created,
             settings: row.settings.clone(),
+            state: self.state.into(),
             record: self.record,
             needs_key: self.needs_key,
             poster: row.poster.as_ref().map(poster::show),
             live: on_air.is_some(),
+            waiting_encoders: live
+                .waiting(&path)
+                .filter(|_| self.state.holds_encoders())
+                .count(),
             viewers: on_air.as_ref().map_or(0, |it| it.viewers),
             source: on_air.and_then(|it| it.source),
             problems: problems.collect(),

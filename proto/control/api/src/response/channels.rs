@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::{Base64, Paging, Problems, Rule, Stream};
 use crate::word::{Word, words};
 use settings::channel::Settings;
+pub use settings::show::State as ShowState;
 
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
@@ -15,6 +16,16 @@ pub struct Channels {
     #[serde(flatten)]
     pub paging: Paging,
 }
+
+words!(impl ShowState {
+    OffAir = "off_air",
+    Rehearsal = "rehearsal",
+    Holding = "holding",
+    StartingSoon = "starting_soon",
+    Live = "live",
+    Paused = "paused",
+    Ended = "ended",
+});
 
 /// A channel in a list.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -28,6 +39,10 @@ pub struct ChannelSummary {
     pub created: u64,
     #[serde(flatten)]
     pub settings: Settings,
+    /// See [the states of a show](docs/shows.md).
+    pub state: Word<ShowState>,
+    /// The encoders that wait for the operator in the states `holding` and `ended`.
+    pub waiting_encoders: usize,
     /// Broadcasts are recorded.
     pub record: bool,
     /// A key for `play` has closed the channel's stream to viewers without a key, unless an access rule lists that action.

@@ -364,7 +364,8 @@ routes! {
 
     /// End a broadcast
     ///
-    /// Disconnects its encoder or fallback. The next publish is another broadcast, however soon it begins.
+    /// Disconnects its encoder or fallback. The next publish is another broadcast. Unless the encoder has stopped by itself, a channel
+    /// then has the state `ended`, in which encoders wait until `rehearsal` is set to false.
     POST "/broadcasts/{id}/end" EndBroadcast {
         path(id: BroadcastId)
         query(StreamQuery)
@@ -485,7 +486,7 @@ routes! {
 
     /// Make the jobs of a rule connect again at once
     ///
-    /// Also starts a push that is paused after a restore.
+    /// Also starts a push that is paused after a restore. 409 for a push that is off.
     POST "/jobs/{name}/restart" RestartRule { path(name: String) } -> Done
         => |it| Ok(Request::RestartRule(it.name));
 

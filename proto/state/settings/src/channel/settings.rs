@@ -86,13 +86,14 @@ pub struct Changes {
     /// The page plays by WebRTC.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub low_latency: Option<bool>,
-    /// True begins a rehearsal, which only previews get. False goes live: a running encoder begins a new broadcast, and stays connected.
+    /// True begins a rehearsal, which only previews get. False goes live: a running or waiting encoder begins a new broadcast.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rehearsal: Option<bool>,
     /// The channel returns to `rehearsal` after each broadcast. While the channel is off air, this also sets `rehearsal`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub manual_start: Option<bool>,
-    /// Puts the poster on air for viewers and destinations, until an encoder sends. Needs FFmpeg. 409 while an encoder is on air.
+    /// Puts the poster on air for viewers and destinations, until an encoder sends. With `manual_start`, encoders wait until `rehearsal`
+    /// is set to false. Needs FFmpeg. 409 while an encoder is on air.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub starting_soon: Option<bool>,
     /// Each broadcast has a chat and polls. False also closes the running chat, and deletes nothing.
@@ -111,7 +112,8 @@ pub struct Changes {
 }
 
 impl Changes {
-    /// The settings with these changes. `record` and `open_broadcasts` are commands, and no plain settings.
+    /// The settings with these changes. `record` and `open_broadcasts` are commands, and no plain settings. Only the
+    /// [show](crate::show) changes `rehearsal`, `manual_start` and `starting_soon`.
     #[must_use]
     pub fn apply(&self, old: Settings) -> Settings {
         let new = self.clone();
@@ -123,9 +125,9 @@ impl Changes {
             admit_tokens: new.admit_tokens.unwrap_or(old.admit_tokens),
             allow_cdn: new.allow_cdn.unwrap_or(old.allow_cdn),
             low_latency: new.low_latency.unwrap_or(old.low_latency),
-            rehearsal: new.rehearsal.unwrap_or(old.rehearsal),
-            manual_start: new.manual_start.unwrap_or(old.manual_start),
-            starting_soon: new.starting_soon.unwrap_or(old.starting_soon),
+            rehearsal: old.rehearsal,
+            manual_start: old.manual_start,
+            starting_soon: old.starting_soon,
             chat: new.chat.unwrap_or(old.chat),
             chat_invited_only: new.chat_invited_only.unwrap_or(old.chat_invited_only),
             keep_seconds: (new.keep_seconds).map_or(old.keep_seconds, |it| it.map(u64::from)),

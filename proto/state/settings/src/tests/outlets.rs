@@ -5,7 +5,7 @@ use recording::broadcast::{Observation, Presence, Visibility};
 
 use super::stages::SETUP;
 use super::{Change, Changes, Log, NOW, name, push};
-use crate::{broadcast, past, rule};
+use crate::{broadcast, key, past, rule};
 
 impl Log {
     pub(super) fn floor(&self) -> Floor {
@@ -87,7 +87,9 @@ fn going_private_turns_off_the_destinations_of_the_channel_for_good() {
     let is_off = |log: &Log| rule::own(log.tables(), &name("a"))[0].definition.is_off;
     assert_eq!(log.set_private(true), ["own"]);
     assert!(is_off(&log));
-    log.transact(|draft| rule::resume(draft, "own")).unwrap();
+    assert!(log.transact(|draft| rule::resume(draft, "own")).is_err());
+    log.transact(|draft| rule::switch(draft, "own", true))
+        .unwrap();
     assert!(log.set_private(true).is_empty() && !is_off(&log));
     log.set_private(false);
     log.set_private(true);
@@ -126,4 +128,54 @@ fn a_publish_that_is_first_reported_after_an_opening_is_hidden_up_to_its_first_o
         .map(|row| (row.first_frame_in(Epoch(1)), row.visibility()));
     let expected = [(50, Visibility::Public), (0, Visibility::Hidden)];
     assert_eq!(Vec::from_iter(rows), expected);
+}
+
+#[test]
+fn a_destination_that_is_turned_on_has_a_floor_of_its_own() {
+    for is_fallback in [false, true] {
+        let mut log = Log::migrated();
+        log.create("a", true);
+        log.see(1, Presence::OnAir);
+        log.add_rule(push("own", "live/a", "k"));
+        let floor = |log: &Log| past::destinations_floor(log.tables(), &name("a").stream());
+        log.see_frame(40, Epoch(0), is_fallback);
+        assert!(floor(&log).covers(at(Epoch(1), u64::MAX)));
+        log.see_frame(50, floor(&log).opening, is_fallback);
+        let closed = [49, 50].map(|seq| floor(&log).covers(at(Epoch(1), seq)));
+        assert_eq!((closed, log.floor()), ([true, false], Floor::default()));
+    }
+}
+
+#[test]
+fn a_key_that_closes_a_stream_turns_off_its_destinations_once() {
+    let mut log = Log::migrated();
+    log.create("a", false);
+    for (rule, stream) in [("own", "live/a"), ("plain", "live/b"), ("apart", "other/a")] {
+        log.add_rule(push(rule, stream, "k"));
+    }
+    let off_after_key = |log: &mut Log, on: &str| {
+        let key = key::Key {
+            hash: super::hash(on),
+            may: key::PLAY,
+            on: on.to_owned(),
+            ..key::Key::default()
+        };
+        let issue = key::Change::Issue(key::Named {
+            name: on.replace('/', "-"),
+            key,
+        });
+        log.transact(|draft| key::change(draft, &issue, NOW))
+            .unwrap();
+        let all = rule::all(log.tables())
+            .into_iter()
+            .map(|stored| stored.rule);
+        Vec::from_iter(
+            all.filter(|rule| rule.definition.is_off)
+                .map(|rule| rule.about.name),
+        )
+    };
+    assert_eq!(off_after_key(&mut log, "live/a"), ["own"]);
+    log.transact(|draft| rule::switch(draft, "own", true))
+        .unwrap();
+    assert_eq!(off_after_key(&mut log, "live"), ["plain"]);
 }

@@ -43,10 +43,14 @@ impl Log {
         self.transact(observe).unwrap()
     }
 
-    fn returns_after(&mut self, seconds: u64, is_published: bool) -> bool {
+    pub(super) fn returns_after(&mut self, seconds: u64, is_published: bool) -> bool {
         let now = (SETUP.log, (NOW + seconds) * 1_000);
         let check = |it: &mut crate::Draft<'_>| {
-            Ok(stage::rehearse_if_ended(it, &name("a"), is_published, now))
+            let encoders = stage::Encoders {
+                is_published,
+                have_given_up: true,
+            };
+            Ok(stage::time_out(it, &name("a"), encoders, now))
         };
         self.transact(check).unwrap()
     }

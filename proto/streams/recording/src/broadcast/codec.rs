@@ -58,6 +58,7 @@ impl Schema for Broadcast {
         let dates = self.earlier_dates.as_ref();
         put_some(&mut out, dates.map(|it| [*it.start(), *it.end()]));
         put(&mut out, self.has_long_id.into());
+        put(&mut out, self.is_rehearsal.into());
         // A copy, because the vector has spare capacity and the row stays in memory.
         Bytes::copy_from_slice(&out)
     }
@@ -100,6 +101,7 @@ impl Schema for Broadcast {
                 .map_or_else(Clock::default, |[id, zero_ms]| Clock { id, zero_ms }),
             earlier_dates: take_some(bytes).flatten().map(|[from, until]| from..=until),
             has_long_id: take(bytes) == Some(1),
+            is_rehearsal: take(bytes) == Some(1),
             id: Epoch(id),
             presence: variant(PRESENCES, presence),
             log,

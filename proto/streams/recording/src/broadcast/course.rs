@@ -9,7 +9,7 @@ use super::{Broadcast, Ending, Label, Presence, Visibility};
 use crate::segment_name::Segment;
 
 /// A backup encoder takes over within this time after the publisher before it has left.
-const TAKEOVER_MS: u64 = 10_000;
+pub const TAKEOVER_MS: u64 = 10_000;
 
 /// A fallback keeps a broadcast open for this long, so that it does not join two days' shows.
 const COVERED_MS_MAX: u64 = 12 * 3_600_000;
@@ -84,8 +84,6 @@ pub struct Terms {
     pub gap_ms: u64,
     /// The visibility of the stream's channel, if there is a channel. A channel in rehearsal is [`Visibility::Hidden`].
     pub channel: Option<Visibility>,
-    /// The time of the stream's newest `record` command, or 0.
-    pub command_ms: u64,
 }
 
 /// How often a running publish is observed again. After a crash, the pause counts from the last observation.
@@ -126,6 +124,14 @@ pub fn observe(
         Ordering::Equal if row.presence == Presence::Left => {}
         Ordering::Equal => row.note_encoder(seen, terms),
         Ordering::Greater => match (row.is_continued_by(seen, terms), row.ending, opened) {
+            (true, None, Some(opened)) if row.is_hidden_check(seen, terms) => {
+                let (ending, stop) = (Some(Ending::Edited), row.stop);
+                let ended = Broadcast {
+                    ending,
+                    ..before.clone()
+                };
+                return vec![ended, Broadcast { stop, ..opened }];
+            }
             (true, None, _) => {
                 row.add_epoch(seen.epoch);
                 row.presence = Presence::Left;
@@ -176,6 +182,7 @@ fn open(id: Epoch, seen: &Observation, terms: &Terms) -> Broadcast {
     let mut row = Broadcast {
         id,
         is_hidden: is_rehearsal,
+        is_rehearsal,
         title: if is_rehearsal { REHEARSAL } else { "" }.to_owned(),
         log: terms.log,
         tag: Label::tag_of([terms.log, id.0, seen.epoch.0]),
@@ -245,10 +252,18 @@ impl Broadcast {
         };
         let is_takeover =
             seen.began == Epoch(0) && seen.since_ms <= taken_until.saturating_add(TAKEOVER_MS);
-        // An operator who stops the recording and then the encoder expects the next show to be recorded.
-        let is_finished = has_left && self.is_stopped(terms.command_ms);
         let is_reconnect = terms.gap_ms > 0 && seen.since_ms <= self.open_until_ms;
-        is_renewal || is_takeover || is_reconnect && !is_finished && !seen.replaces
+        is_renewal || is_takeover || is_reconnect && !seen.replaces
+    }
+
+    /// Whether an operator has hidden the broadcast on air and has then stopped its encoder, as after a sound check. A backup encoder
+    /// that takes over at once stays hidden.
+    fn is_hidden_check(&self, seen: &Observation, terms: &Terms) -> bool {
+        let is_late = seen.since_ms > self.aired_ms.saturating_add(TAKEOVER_MS);
+        self.is_hidden
+            && self.presence == Presence::Left
+            && (seen.began > self.last_epoch() || seen.began == Epoch(0) && is_late)
+            && terms.channel != Some(Visibility::Hidden)
     }
 
     fn note_encoder(&mut self, seen: &Observation, terms: &Terms) {

@@ -12,7 +12,6 @@ const TERMS: Terms = Terms {
     log: 7,
     gap_ms: 300_000,
     channel: Some(Visibility::Public),
-    command_ms: 0,
 };
 
 /// A publish that is lost at once. Its epoch is the number of seconds since [`NOW`].
@@ -176,4 +175,17 @@ fn a_step_of_the_clock_is_no_time_on_air_and_shortens_no_pause() {
     }
     let id = |zero_ms| after(paused.clone(), &at(zero_ms, lost(70))).unwrap().id.0;
     assert_eq!([NOW - DAY_MS, NOW + DAY_MS].map(id), [5, 70]);
+}
+
+#[test]
+fn a_broadcast_that_is_closed_on_air_has_lasted_until_then() {
+    let on_air = Observation {
+        presence: Presence::OnAir,
+        ..lost(5)
+    };
+    for (closed_ms, aired_ms) in [(NOW + 9_000, NOW + 9_000), (NOW + 86_400_000, NOW + 5_000)] {
+        let mut row = after(None, &on_air).unwrap();
+        row.close(Ending::Switched, closed_ms);
+        assert_eq!(row.aired_ms, aired_ms);
+    }
 }

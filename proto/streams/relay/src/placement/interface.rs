@@ -57,6 +57,8 @@ pub struct Request<T: Traces> {
     pub record: Option<RecordMode>,
     /// A source with a priority stands by while another one has the name, whatever their tokens are.
     pub priority: Option<Priority>,
+    /// The source begins on standby, and claims a free name only once its frames flow.
+    pub must_wait: bool,
 }
 
 /// How long things are kept and waited for.

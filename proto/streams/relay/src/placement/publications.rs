@@ -95,6 +95,7 @@ impl<T: Traces> Placement<T> {
             span,
             record,
             priority,
+            must_wait,
         } = request;
         // Only a job publishes a rendition, so a rendition has no other sources.
         let turn = Turn::new(priority, token, !key.is_rendition());
@@ -118,7 +119,11 @@ impl<T: Traces> Placement<T> {
                 position: None,
             },
         );
-        self.begin_turn(publication);
+        if must_wait {
+            self.wait_for_turn(publication);
+        } else {
+            self.begin_turn(publication);
+        }
     }
 
     /// Asks the log for the name.

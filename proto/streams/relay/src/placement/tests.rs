@@ -182,6 +182,7 @@ impl Edge {
             span: None,
             record: None,
             priority: None,
+            must_wait: false,
         };
         self.placement.publish(PublicationId(publication), request);
     }

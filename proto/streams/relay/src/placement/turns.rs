@@ -463,7 +463,7 @@ impl<T: Traces> Placement<T> {
         self.claim_name(publication);
     }
 
-    fn wait_for_turn(&mut self, publication: PublicationId) {
+    pub(super) fn wait_for_turn(&mut self, publication: PublicationId) {
         let Some(entry) = self.publications.get_mut(&publication) else {
             return;
         };
