@@ -292,6 +292,7 @@ struct State {
     statuses: Vec<String>,
     end: Option<End>,
     is_silent: bool,
+    is_reordered: bool,
     should_finish: bool,
     should_confirm: bool,
     /// How many frames the edge had read at the last confirmation.
@@ -303,6 +304,11 @@ impl Encoder {
     #[must_use]
     pub fn start(edge: SocketAddr, name: &str, mode: &str, session: u32) -> Self {
         Self::spawn(edge, name, mode, session, None)
+    }
+
+    /// From now on, some frames are shown after later ones, as in video with B-frames.
+    pub fn reorder(&self) {
+        self.state.lock().is_reordered = true;
     }
 
     /// With `burst`, it sends that many frames at once and finishes.
@@ -468,8 +474,12 @@ fn publish(
         }
         // Noted first, so that no viewer has a frame that the test does not know.
         state.sent.push(Instant::now());
+        let mut body = FrameId { session, number }.body();
+        if state.is_reordered && number % RATE == 1 {
+            // The low byte of the composition time.
+            body[4] = 150;
+        }
         drop(state);
-        let body = FrameId { session, number }.body();
         raw.send(kind::VIDEO, stream, number * FRAME_MS, &body)?;
     }
     raw.socket().set_read_timeout(Some(SOON))?;

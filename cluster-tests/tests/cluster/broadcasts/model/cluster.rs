@@ -18,7 +18,9 @@ use std::time::{Duration, Instant};
 
 use selvage_cluster_tests::dice::Dice;
 use selvage_cluster_tests::lab::http::Request;
-use selvage_cluster_tests::lab::numbered::{Encoder, FrameId, Manual, RATE, describe, frames_in};
+use selvage_cluster_tests::lab::numbered::{
+    Encoder, FrameId, Manual, RATE, describe, frames_in, frames_of,
+};
 use selvage_cluster_tests::lab::{Api, PLAYER, SOON, until, until_costly, until_ok};
 use serde_json::{Value, json};
 
@@ -26,7 +28,7 @@ use self::audience::Audience;
 use self::nodes::{FAR_EDGE, Fault, Nodes};
 use self::operations::Act;
 use self::oracle::{Oracle, Reason, State};
-use self::outlets::{Source, Visit, Way};
+use self::outlets::{QUALITY, Source, Visit, Way};
 
 const ACTS: usize = 5;
 
@@ -44,6 +46,8 @@ struct World {
     /// With the number of its edge.
     encoder: Option<(Encoder, usize)>,
     sessions: u32,
+    /// WebRTC viewers need a conversion of the encoders' video.
+    is_reordered: bool,
     /// The encoder's first frame since the last act. `None` while an act or a fault leaves the state of its frames open.
     since: Option<u32>,
     /// The IDs of the broadcasts that an act has hidden, with their former visibility.
@@ -116,6 +120,7 @@ impl World {
             preview: String::new(),
             encoder: None,
             sessions: 0,
+            is_reordered: seed % 3 == 1,
             since: None,
             hidden: Vec::new(),
             story: Vec::new(),
@@ -163,11 +168,19 @@ impl World {
             "key={}",
             text(&must(&api, "POST /channels/choir/preview {}")["key"])
         );
-        let destination = json!({"name": "copy", "url": self.url(Source::Push)});
         must(
             &api,
-            &format!("POST /channels/choir/destinations {destination}"),
+            r#"POST /channels/choir/qualities {"transcode":[{"height":120,"bitrate":"100k"}]}"#,
         );
+        for destination in [
+            json!({"name": "copy", "url": self.url(Source::Push)}),
+            json!({"name": "small", "url": self.url(Source::RenditionPush), "rendition": QUALITY}),
+        ] {
+            must(
+                &api,
+                &format!("POST /channels/choir/destinations {destination}"),
+            );
+        }
         (self.state.has_destination_on, self.state.is_recorded) = (true, Some(true));
         self.issue_link();
     }
@@ -201,6 +214,42 @@ impl World {
         must(&api, &format!("POST /jobs {pull}"));
     }
 
+    fn connect(&mut self) {
+        let edge = self.dice.below(2);
+        self.sessions += 1;
+        let encoder = Encoder::start(
+            self.nodes.edges[edge].addr,
+            &self.key,
+            "live",
+            self.sessions,
+        );
+        if self.is_reordered {
+            encoder.reorder();
+        }
+        (self.encoder, self.since) = (Some((encoder, edge)), Some(0));
+    }
+
+    /// The encoder reconnects after the end of its broadcast, and the operator goes live again.
+    fn reconnect_after_end(&mut self) {
+        self.nodes.until_ready();
+        self.connect();
+        let (encoder, _) = self.encoder.as_ref().unwrap();
+        until("the encoder sends", SOON, || {
+            encoder.count() > RATE + RATE / 2 || encoder.end().is_some()
+        });
+        let held = frames_of(encoder.session, encoder.confirm().unwrap_or(0));
+        self.oracle
+            .close_for_ever(Reason::AfterEnd, held.into_iter().collect());
+        self.ask_during(None, r#"POST /channels/choir {"rehearsal":false}"#)
+            .unwrap();
+        // The encoder goes on air with its next key frame.
+        self.since = self.since.map(|since| since.next_multiple_of(RATE) + RATE);
+        let (encoder, _) = self.encoder.as_ref().unwrap();
+        until("the encoder has sent a key frame", SOON, || {
+            Some(encoder.count()) > self.since || encoder.end().is_some()
+        });
+    }
+
     /// Reconnects the encoder if necessary, and waits until every edge has frames that are sent from now on.
     fn settle(&mut self) {
         self.nodes.until_ready();
@@ -213,15 +262,8 @@ impl World {
                     .as_ref()
                     .is_none_or(|(encoder, _)| encoder.end().is_some())
                 {
-                    let edge = self.dice.below(2);
-                    self.sessions += 1;
-                    let encoder = Encoder::start(
-                        self.nodes.edges[edge].addr,
-                        &self.key,
-                        "live",
-                        self.sessions,
-                    );
-                    (self.encoder, self.since, wanted) = (Some((encoder, edge)), Some(0), None);
+                    self.connect();
+                    wanted = None;
                 }
                 let (encoder, _) = self.encoder.as_ref().unwrap();
                 let (session, number) = (encoder.session, encoder.count());
@@ -436,13 +478,15 @@ impl World {
             }
             Act::SwitchDestination => {
                 let on = !state.has_destination_on;
-                self.ask_during(
-                    fault,
-                    &format!(
-                        "POST /channels/choir/destinations/copy {}",
-                        json!({"on": on})
-                    ),
-                )?;
+                let mut names = ["copy", "small"];
+                names.rotate_left(self.dice.below(2));
+                for (name, fault) in names.into_iter().zip([fault, None]) {
+                    let body = json!({"on": on});
+                    self.ask_during(
+                        fault,
+                        &format!("POST /channels/choir/destinations/{name} {body}"),
+                    )?;
+                }
                 self.state.has_destination_on = on;
             }
             Act::RevokeLink => {
@@ -510,6 +554,8 @@ impl World {
                 self.encoder.take().unwrap().0.finish();
                 if act == Act::Recreate {
                     self.recreate();
+                } else if !state.is_rehearsal {
+                    self.reconnect_after_end();
                 }
             }
         }
@@ -596,6 +642,20 @@ fn every_client_gets_the_frames_of_a_public_channel() {
                 .any(|round| round.kind() == kind && !round.frames.is_empty())
         });
     }
+    world.encoder.as_ref().unwrap().0.reorder();
+    let is_converted = |jobs: &Value| {
+        let mut rules = jobs["rules"].as_array().unwrap().iter();
+        rules.any(|rule| rule["name"] == "webrtc.h264" && rule["jobs"][0]["state"] == "running")
+    };
+    until("the video is converted", PLAYER, || {
+        is_converted(&must(&world.api(), "GET /jobs"))
+    });
+    let converted = Instant::now();
+    until("WebRTC gets converted frames", PLAYER, || {
+        let rounds = world.audience.0.rounds.lock();
+        let mut later = rounds.iter().filter(|round| round.began > converted);
+        later.any(|round| round.way == Way::Webrtc && round.frames.len() > 10)
+    });
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 
 use selvage_cluster_tests::lab::cluster::Node;
 use selvage_cluster_tests::lab::valve::{Flow, Valve};
@@ -22,6 +23,15 @@ pub(super) enum Fault {
     /// The edge starts right after the act.
     NewEdge,
 }
+
+/// Takes the place of FFmpeg, which cannot decode numbered frames. A transcoder gets its input back.
+const COPYING_FFMPEG: &str = r#"#!/bin/sh
+case "$*" in
+-encoders) printf 'ffmpeg version 7.1\n V libx264\n A aac\n' ;;
+*-force_key_frames\ source*) for last; do :; done; exec cat >"/dev/fd/${last#pipe:}" ;;
+*) exit 1 ;;
+esac
+"#;
 
 pub(super) const FAR_EDGE: usize = 1;
 
@@ -57,8 +67,11 @@ impl Nodes {
         let made = Process::selvage("make", ["group", "make", "hall", "--unique"]);
         let group = made.wait(SOON).well("group make").stdout;
         let (group, exchanged) = (group.lines().next().unwrap(), Source::Exchange.name());
+        let ffmpeg = path("ffmpeg");
+        fs::write(&ffmpeg, COPYING_FFMPEG).unwrap();
+        fs::set_permissions(&ffmpeg, fs::Permissions::from_mode(0o755)).unwrap();
         let edge = format!(
-            "jobs.hosts = ['{}']\njobs.ffmpeg = '/missing/ffmpeg'\naccess.http_without_script = ['*']\n\
+            "jobs.hosts = ['{}']\njobs.ffmpeg = {ffmpeg:?}\njobs.default_fallback = '0s'\naccess.http_without_script = ['*']\n\
              limits = {{ guesses_per_second = 0, connections_per_second = 0, connections_per_address = 9000 }}\n\
              [[groups]]\ngroupspec = '{group}'\ndirection = 'into-group'\nstream = 'live/choir'\n\
              [[groups]]\ngroupspec = '{group}'\ndirection = 'from-group'\nstream = 'live/{exchanged}'\nname = 'choir'\n",

@@ -36,6 +36,8 @@ pub(super) struct State {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
     Rehearsed,
+    /// The encoder has reconnected after the end of its broadcast.
+    AfterEnd,
     /// The frames were sent in private, while the link with this number was valid.
     SentInPrivate(usize),
     DestinationOff,
@@ -71,9 +73,9 @@ impl Reason {
         let is_direct = round.source == Source::Channel;
         let lacks_link = |valid| round.link.is_none_or(|link| link < valid);
         match self {
-            Self::Rehearsed | Self::Restored => true,
-            Self::SentInPrivate(valid) => round.source != Source::Push && lacks_link(valid),
-            Self::DestinationOff => round.source == Source::Push,
+            Self::Rehearsed | Self::AfterEnd | Self::Restored => true,
+            Self::SentInPrivate(valid) => !round.source.is_destination() && lacks_link(valid),
+            Self::DestinationOff => round.source.is_destination(),
             Self::NotRecorded => round.way.gets_only_recordings(),
             // Another stream has taken the frames while they were public.
             Self::ChannelPrivate(valid) => is_direct && lacks_link(valid),
@@ -100,6 +102,11 @@ impl Oracle {
         if state.is_recorded == Some(true) {
             self.kept.extend(frames);
         }
+    }
+
+    /// No audience may ever get these frames.
+    pub(super) fn close_for_ever(&mut self, reason: Reason, frames: BTreeSet<FrameId>) {
+        self.add(reason, frames, None);
     }
 
     /// The server has just acknowledged that these frames are closed.

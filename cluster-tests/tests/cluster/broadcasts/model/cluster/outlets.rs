@@ -34,11 +34,15 @@ pub(super) enum Way {
     WebSocket,
     Rtmfp,
     Srt,
+    /// This client gets a conversion while the encoder reorders its frames.
     Webrtc,
     Flv,
     WebSocketFlv,
     /// The playlist, and every file that it has ever named.
     Hls(&'static str),
+    /// A transcoded quality by RTMP, and by HLS.
+    Renditions,
+    RenditionHls,
     RecordingHls,
     RecordingFile(&'static str),
     RecordingRtmp,
@@ -49,13 +53,15 @@ pub(super) enum Way {
 pub(super) enum Source {
     Channel,
     Push,
+    /// The destination of a transcoded quality.
+    RenditionPush,
     Pull,
     Fallback,
     Exchange,
     Script,
 }
 
-pub(super) const WAYS: [Way; 15] = [
+pub(super) const WAYS: [Way; 17] = [
     Way::Rtmp,
     Way::Rtmps,
     Way::Rtmpt,
@@ -67,31 +73,36 @@ pub(super) const WAYS: [Way; 15] = [
     Way::WebSocketFlv,
     Way::Hls("live.m3u8"),
     Way::Hls("low.m3u8"),
+    Way::Renditions,
+    Way::RenditionHls,
     Way::RecordingHls,
     Way::RecordingFile(".flv"),
     Way::RecordingFile(".mp4"),
     Way::RecordingRtmp,
 ];
 
-pub(super) const RELAYS: [Source; 5] = [
+pub(super) const RELAYS: [Source; 6] = [
     Source::Push,
+    Source::RenditionPush,
     Source::Pull,
     Source::Fallback,
     Source::Exchange,
     Source::Script,
 ];
 
-/// The protocols and kinds of jobs that have no client here, and why.
-const LEFT_OUT: [(&str, &str); 5] = [
+/// The protocols and kinds of jobs that have no client of their own, and why.
+const LEFT_OUT: [(&str, &str); 4] = [
     ("http", "each format of HTTP has a client"),
     ("https", "it only decrypts the bytes of an HTTP connection"),
     ("rtmpe", "it only decrypts the bytes of an RTMP connection"),
     (
-        "renditions",
-        "FFmpeg cannot decode numbered frames; the model of `serve` checks who gets in",
+        "conversion",
+        "the client of WebRTC gets it in every third sequence",
     ),
-    ("conversion", "the same"),
 ];
+
+/// The name of the channel's transcoded quality.
+pub(super) const QUALITY: &str = "120p";
 
 /// The paths of all files that any playlist has named, for any audience.
 pub(super) type Named = Mutex<BTreeSet<String>>;
@@ -111,11 +122,16 @@ impl Ports {
 }
 
 impl Source {
+    pub(super) const fn is_destination(self) -> bool {
+        matches!(self, Self::Push | Self::RenditionPush)
+    }
+
     /// In the application `live`.
     pub(super) const fn name(self) -> &'static str {
         match self {
             Self::Channel => "choir",
             Self::Push => "pushed",
+            Self::RenditionPush => "scaled",
             Self::Pull => "pulled",
             Self::Fallback => "lobby",
             Self::Exchange => "exchanged",
@@ -153,6 +169,11 @@ impl Visit<'_> {
             Way::WebSocket => self.play("rtmp", ports.web_socket, PlayStart::Live, got)?,
             Way::Rtmfp => self.play("rtmfp", ports.plain, PlayStart::Live, got)?,
             Way::RecordingRtmp => self.play("rtmp", ports.plain, PlayStart::Recorded(0.0), got)?,
+            Way::Renditions => {
+                let query = &format!("rendition={QUALITY}&{query}");
+                Visit { query, ..*self }.play("rtmp", ports.plain, PlayStart::Live, got)?;
+            }
+            Way::RenditionHls => self.load(&format!("/live/{name}/@{QUALITY}/"), "live.m3u8", got),
             Way::Srt => {
                 let id = format!("#!::m=request,r=live/{name}?{query}");
                 let mut caller = Caller::call(ports.plain, &id, None).map_err(io::Error::other)?;
@@ -219,10 +240,11 @@ impl Visit<'_> {
             .map(|file| format!("{folder}{}", file.split('?').next().unwrap()))
             .collect();
         let mut named = self.named.lock();
-        let others = named
-            .iter()
-            .rev()
-            .filter(|path| path.starts_with(folder) && !paths.contains(*path));
+        let others = named.iter().rev().filter(|path| {
+            path.strip_prefix(folder)
+                .is_some_and(|file| !file.starts_with('@'))
+                && !paths.contains(*path)
+        });
         let others: Vec<_> = others.take(FILES_ASKED).cloned().collect();
         named.extend(paths.iter().cloned());
         drop(named);
