@@ -15,7 +15,8 @@ use recording::{Marks, Recording, Segment, Started, Witnessed};
 pub use self::conversion::{convert, unconverted};
 pub(crate) use self::withdrawals::withdrawals;
 use crate::channel::Channel;
-use crate::{chat, erasure, events, past, rendition, stage};
+use crate::show::Input;
+use crate::{chat, erasure, events, past, rendition};
 
 /// How long the row of a broadcast stays after its end, also without a recording.
 const KEPT_MS: u64 = 90 * DAY_MS;
@@ -273,11 +274,12 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
         row.choose_id(before.as_ref(), &listed.unwrap_or_default());
     }
     rows.iter().for_each(|it| put(draft, stream, it));
-    if rows
-        .iter()
-        .any(|it| it.presence == Presence::OnAir && it.last_epoch() == seen.epoch)
-    {
-        stage::note_encoder(draft, stream, seen.at_ms);
+    let is_on_air =
+        |row: &&Broadcast| row.presence == Presence::OnAir && row.last_epoch() == seen.epoch;
+    if let Some(open) = rows.iter().rfind(is_on_air) {
+        Channel::edit(draft, stream, |row| {
+            let _never_refused = row.handle(Some(open), Input::EncoderSends);
+        });
     }
 }
 

@@ -1,6 +1,7 @@
 //! A channel is one row: everything that the operator wants for one recurring broadcast. [`request`](crate::request) changes it.
 
 mod settings;
+mod state;
 
 pub use access::channel::ChannelName;
 use access::channel::Visibility;

@@ -42,6 +42,8 @@ json_table!(Count, "event-counts");
 /// A broadcast whose last event is not numbered yet, under the key of the broadcast's row.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Course {
+    /// The path of the broadcast's stream.
+    stream: String,
     phase: Phase,
     waiting: Vec<Event>,
 }
@@ -117,8 +119,11 @@ pub(crate) fn note(
     let sends = row.presence == Presence::OnAir
         && row.ending.is_none()
         && before.is_none_or(|before| progress(before) != progress(row));
-    let (phase, waiting) = (Phase::Done, Vec::new());
-    let mut course = known.clone().unwrap_or(Course { phase, waiting });
+    let mut course = known.clone().unwrap_or_else(|| Course {
+        stream: stream.path(),
+        phase: Phase::Done,
+        waiting: Vec::new(),
+    });
     if before.is_none() {
         let is_within_publish = row.id != row.first_epoch();
         let reason = if is_within_publish {
@@ -178,11 +183,7 @@ pub fn unfinished(tables: &Tables, log: u64) -> Vec<Unfinished> {
     let courses = courses.filter(|(_, course)| course.phase != Phase::Done);
     let found = courses.filter_map(|(key, course)| {
         Some(Unfinished {
-            stream: StreamKey::at_path(
-                VhostName::default_vhost(),
-                crate::broadcast::stream_of(key),
-            )
-            .ok()?,
+            stream: StreamKey::at_path(VhostName::default_vhost(), &course.stream).ok()?,
             row: tables
                 .get::<Broadcast>(key)
                 .row
@@ -298,8 +299,11 @@ pub fn number(draft: &mut Draft<'_>, log: u64, has_webhook: bool) {
             }
             draft.put(&last_key(log), Some(&Count(last)));
         }
-        let (phase, waiting) = (course.phase, Vec::new());
-        store(draft, key, Some(course), Course { phase, waiting });
+        let numbered = Course {
+            waiting: Vec::new(),
+            ..course.clone()
+        };
+        store(draft, key, Some(course), numbered);
     }
 }
 

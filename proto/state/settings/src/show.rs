@@ -1,4 +1,4 @@
-//! The state machine of a channel's show. [`stage`](crate::stage) reads the state from the rows, and stores the next one.
+//! The state machine of a channel's show. The channel's row has the state, and [`stage`](crate::stage) makes the inputs.
 
 use recording::broadcast::Presence;
 

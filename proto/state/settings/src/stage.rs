@@ -1,5 +1,4 @@
-//! Keeps the state of a channel's [show](crate::show) in its rows. The channel's row has what the operator wants, and the newest
-//! broadcast tells off air, live and paused apart.
+//! Turns requests and timeouts into inputs of a channel's [show](crate::show), and tells others what its state means for them.
 //!
 //! Both ends of a rehearsal end the open broadcast, so a rehearsal is a hidden broadcast of its own.
 
@@ -11,7 +10,7 @@ use model::{Epoch, StreamKey};
 use recording::broadcast::{Broadcast, Ending, Presence};
 
 use crate::channel::{Changes, Channel, Job};
-use crate::show::{Input, Situation, State};
+use crate::show::{Input, State};
 use crate::{Refusal, broadcast, record, rendition};
 
 /// The stages of all channels, by the paths of their streams.
@@ -53,43 +52,11 @@ pub fn all(tables: &Tables) -> Stages {
 #[must_use]
 pub fn state(tables: &Tables, stream: &StreamKey, row: &Channel, now_ms: u64) -> State {
     let open = broadcast::newest(tables, stream).filter(|newest| is_open(newest, now_ms));
-    state_with(row, open.as_ref())
+    row.state(open.as_ref())
 }
 
 fn is_open(row: &Broadcast, now_ms: u64) -> bool {
     row.ending(row.log, now_ms).is_none() || row.awaits_successor()
-}
-
-fn state_with(row: &Channel, open: Option<&Broadcast>) -> State {
-    let (settings, holds) = (&row.settings, row.cues.holds_encoders);
-    match open.map(|open| open.presence) {
-        _ if settings.rehearsal => State::Rehearsal,
-        _ if settings.starting_soon && holds => State::Holding,
-        _ if settings.starting_soon => State::StartingSoon,
-        _ if holds => State::Ended,
-        Some(Presence::OnAir) => State::Live,
-        Some(Presence::Covered | Presence::Lost | Presence::Left) => State::Paused,
-        None => State::OffAir,
-    }
-}
-
-/// Changes a channel's row by one input. `open` is the channel's open broadcast.
-fn step(row: &mut Channel, open: Option<&Broadcast>, input: Input) -> Result<(), Refusal> {
-    let situation = Situation {
-        is_manual: row.settings.manual_start,
-        encoder: open.map_or(Presence::Left, |open| open.presence),
-    };
-    let next = state_with(row, open).after(input, situation)?;
-    row.settings.rehearsal = next == State::Rehearsal;
-    row.settings.starting_soon = next.shows_poster();
-    row.cues.holds_encoders = next.holds_encoders();
-    Ok(())
-}
-
-/// Stores the state after an input that is no request, and so is never refused.
-fn handle(draft: &mut Draft<'_>, stream: &StreamKey, input: Input, now_ms: u64) {
-    let open = broadcast::newest(draft.peek(), stream).filter(|newest| is_open(newest, now_ms));
-    Channel::edit(draft, stream, |row| drop(step(row, open.as_ref(), input)));
 }
 
 /// Carries out the part of a request that concerns the show, and takes that part out of `changes`.
@@ -110,10 +77,10 @@ pub(crate) fn handle_request(
     let newest = broadcast::read_newest(draft, stream);
     let id = newest.as_ref().map_or(0, |newest| newest.id.0);
     let open = newest.as_ref().filter(|newest| is_open(newest, now_ms));
-    let before = state_with(row, open);
+    let before = row.state(open);
     if manual_start == Some(!row.settings.manual_start) {
         row.settings.manual_start ^= true;
-        step(row, open, Input::ChangeStart)?;
+        row.handle(open, Input::ChangeStart)?;
         let is_running = open.is_some_and(|open| open.presence != Presence::Left);
         row.cues.live_after = id.saturating_sub(is_running.into());
     }
@@ -126,7 +93,7 @@ pub(crate) fn handle_request(
         (None, None) => &[],
     };
     for input in inputs {
-        step(row, open, *input)?;
+        row.handle(open, *input)?;
     }
     if inputs == [Input::StartSoon] {
         row.cues.starting_ms = now_ms.max(row.cues.starting_ms + 1);
@@ -141,11 +108,6 @@ pub(crate) fn handle_request(
     Ok(())
 }
 
-/// An encoder is on air.
-pub(crate) fn note_encoder(draft: &mut Draft<'_>, stream: &StreamKey, now_ms: u64) {
-    handle(draft, stream, Input::EncoderSends, now_ms);
-}
-
 /// An operator ends the stream's broadcast; see [`ended`](crate::channel::Cues::ended). Call this before the broadcast is closed.
 pub fn note_end(
     draft: &mut Draft<'_>,
@@ -153,8 +115,9 @@ pub fn note_end(
     (encoder, last): (Epoch, Epoch),
     now_ms: u64,
 ) {
-    handle(draft, stream, Input::End, now_ms);
+    let open = broadcast::newest(draft.peek(), stream).filter(|newest| is_open(newest, now_ms));
     Channel::edit(draft, stream, |row| {
+        let _never_refused = row.handle(open.as_ref(), Input::End);
         row.cues.ended = Some((encoder.0, last.0));
     });
 }
@@ -164,13 +127,13 @@ pub fn note_end(
 pub fn holds_encoders(tables: &Tables, stream: &StreamKey) -> bool {
     let source = rendition::source(tables, stream).map(|name| name.stream());
     Channel::of(tables, source.as_ref().unwrap_or(stream))
-        .is_some_and(|row| state_with(&row, None).holds_encoders())
+        .is_some_and(|row| row.state(None).holds_encoders())
 }
 
 /// The channels whose state a [timeout](time_out) may change, each with whether it is [ended](State::Ended).
 pub fn awaiting_timeout(tables: &Tables) -> impl Iterator<Item = (ChannelName, bool)> {
     Channel::all(tables).filter_map(|(name, row)| {
-        let state = state_with(&row, None);
+        let state = row.state(None);
         let is_ended = state == State::Ended;
         (is_ended || row.settings.manual_start && state == State::OffAir)
             .then_some((name, is_ended))
@@ -202,7 +165,7 @@ pub fn time_out(
             && newest.ending(log, now_ms).is_some()
             && !(encoders.is_published && was_running)
     };
-    let before = state_with(&row, None);
+    let before = row.state(None);
     let is_due = if before == State::Ended {
         // A camera that is unreachable now sends again by itself.
         let is_camera = |job: &Job| job.definition.kind == jobs::Kind::Pull;
@@ -211,7 +174,7 @@ pub fn time_out(
         broadcast::read_newest(draft, &stream).is_some_and(has_ended)
     };
     let has_changed =
-        is_due && step(&mut row, None, Input::TimeOut).is_ok() && state_with(&row, None) != before;
+        is_due && row.handle(None, Input::TimeOut).is_ok() && row.state(None) != before;
     if has_changed {
         draft.put(name.as_str(), Some(&row));
     }
