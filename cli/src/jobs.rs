@@ -87,7 +87,7 @@ pub(crate) struct Push {
     /// File with the authorities for rtmps, in PEM. The job rule keeps the file's content.
     #[arg(long, value_name = "FILE")]
     ca: Option<PathBuf>,
-    /// Allow a host that is not in jobs.hosts. Only selvage serve accepts that by default.
+    /// Allow a host that is not in jobs.hosts. The setting jobs.confirm_hosts can forbid that.
     #[arg(long)]
     confirm_host: bool,
 }
@@ -117,7 +117,7 @@ pub(crate) struct Pull {
     /// Priority among the sources of the stream, from 1 (the main one) to 9.
     #[arg(long, value_name = "NUMBER", conflicts_with = "on_demand")]
     priority: Option<u64>,
-    /// Allow a host that is not in jobs.hosts. Only selvage serve accepts that by default.
+    /// Allow a host that is not in jobs.hosts. The setting jobs.confirm_hosts can forbid that.
     #[arg(long)]
     confirm_host: bool,
 }

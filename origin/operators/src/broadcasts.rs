@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use api::broadcasts::{BroadcastRequest, Found, View};
+use api::live::{Edges, check_confirmed};
 use api::recordings::incomplete;
 use api::response::{BroadcastState, Deleted, StoredBroadcast};
 use api::{ApiReply, Error, Route as _, routes};
@@ -13,6 +14,7 @@ use recording::Timeline;
 use recording::broadcast::{Bound, Broadcast, Edit, Ending, Presence, Trim, Visibility};
 use recording::listing::Listing;
 use recording::sessions::{Audience, Which};
+use reports::Survey;
 use settings::broadcast;
 use tracing::info;
 
@@ -300,14 +302,39 @@ impl Broadcasts {
         };
         let row = self.log.transact(end).await?;
         info!(stream = %key, broadcast = row.public_id().0, "an operator ends a broadcast");
-        // An encoder may have reconnected just before the entry. Its next attempt waits.
+        let disconnected = boxed(self.disconnect(key, is_live)).await;
+        // The encoder's edge may be frozen or cut off, and would later deliver frames from after the end.
+        let is_lost = !is_live && row.presence != Presence::Left;
+        if disconnected.is_err() || is_lost && self.has_silent_node().await {
+            let command_ms = settings::record::time_of(&self.raft.tables(), key);
+            self.change_row(key, &row, &|row| row.stop_recording(command_ms))
+                .await?;
+        }
+        disconnected.map(|()| row)
+    }
+
+    /// Disconnects the encoders of a broadcast that has ended. Returns when no edge lets them return.
+    async fn disconnect(&self, key: &StreamKey, is_live: bool) -> Result<(), Error> {
         let tables = self.raft.tables();
-        if is_live || settings::stage::holds_encoders(&tables, key) {
+        let holds_encoders = settings::stage::holds_encoders(&tables, key);
+        // An encoder may have reconnected just before the end.
+        if is_live || holds_encoders {
             for stream in settings::rendition::with_renditions(&tables, key) {
-                self.access.ban(stream.path(), 0, false).await?;
+                match self.access.ban(stream.path(), 0, false).await {
+                    Ok(()) | Err(Error::NotFound(_)) => {}
+                    Err(error) => return Err(error),
+                }
             }
         }
-        Ok(row)
+        if holds_encoders {
+            check_confirmed(&self.reports.unconfirmed_closing().await)?;
+        }
+        Ok(())
+    }
+
+    async fn has_silent_node(&self) -> bool {
+        let view = self.reports.view(Survey::EDGES).await;
+        !Edges::from(&view).silent.is_empty() || !view.unreported().is_empty()
     }
 
     /// Returns when no edge serves the broadcast.

@@ -17,6 +17,8 @@ use settings::key::SecretHash;
 use settings::link::{Link, PREVIEW_SECONDS};
 use settings::poster::Slot;
 use settings::request::{self, Change, Changed, NewSecret};
+use settings::show::State;
+use settings::stage;
 use tracing::info;
 
 use super::broadcasts::Broadcasts;
@@ -30,6 +32,9 @@ use origin_raft::RaftHandle;
 use origin_raft::unix_seconds;
 use origin_recorder::Recorder;
 use origin_service::reports::Reports;
+
+/// How long *Go live* waits for the next key frame of a waiting encoder, so that the response shows the channel live.
+const KEY_FRAME_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
 
 /// A change that is committed.
 struct Stored {
@@ -182,7 +187,11 @@ impl Channels {
             node::task::boxed(self.recordings.until_caught_up(&name.stream())).await?;
         }
         let starts_soon = settings.starting_soon == Some(true);
-        let was_rehearsal = row_of(&self.raft.tables(), name)?.settings.rehearsal;
+        let before = row_of(&self.raft.tables(), name)?;
+        let releases_encoder = before.cues.holds_encoders
+            && settings.rehearsal == Some(false)
+            && !starts_soon
+            && self.show_channel(name).await?.summary.waiting_encoders > 0;
         let change = Change::Set(with_pass_secret(settings)?);
         let stored = self.change_channel(name, &change).await?;
         if stored.changed.record.is_some_and(|it| it.is_on) {
@@ -190,7 +199,16 @@ impl Channels {
         }
         check_confirmed(&stored.unconfirmed)?;
         if starts_soon {
-            boxed(self.await_starting_soon(name, was_rehearsal)).await?;
+            boxed(self.await_starting_soon(name, before.settings.rehearsal)).await?;
+        }
+        if releases_encoder {
+            let is_live = || async {
+                let tables = self.raft.tables();
+                let state =
+                    stage::state(&tables, &name.stream(), &row_of(&tables, name)?, now_ms());
+                Ok((state == State::Live).then_some(()))
+            };
+            self.log.until(KEY_FRAME_TIMEOUT, is_live).await?;
         }
         self.show_channel(name).await
     }
@@ -389,7 +407,7 @@ impl Channels {
         let tables = self.raft.tables();
         let needs_key = settings::guard::needs_key(&tables, name);
         View {
-            state: settings::stage::state(&tables, &name.stream(), row, now_ms()),
+            state: stage::state(&tables, &name.stream(), row, now_ms()),
             name,
             row,
             record,

@@ -124,7 +124,7 @@ impl Events {
             self.log.lead.borrow().here,
             self.problems.with(|node, _| node.knows_webhook()),
         );
-        if is_leader {
+        if is_leader && !self.raft.is_closed() {
             (self.log)
                 .commit_if_any(&|draft| events::number(draft, log, has_webhook))
                 .await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use api::Error;
 use node::clock::now_ms;
 use node::task::boxed;
-use recording::broadcast::{Presence, TAKEOVER_MS};
+use recording::broadcast::{Ending, Presence, TAKEOVER_MS};
 use reports::Survey;
 use settings::Draft;
 use settings::channel::ChannelName;
@@ -26,6 +26,9 @@ const REVIEW_EVERY: Duration = Duration::from_secs(1);
 /// A stream's origin stores the end of a publish within this time. Otherwise that origin has crashed.
 const END_STORED_WITHIN: Duration = Duration::from_secs(3);
 
+/// If the origin of a publish fails as the publish ends, the edge has another origin store the last frames within this time.
+const TAIL_STORED_WITHIN: Duration = Duration::from_secs(30);
+
 pub(super) struct Shows {
     pub(super) log: Log,
     pub(super) recordings: Recordings,
@@ -34,12 +37,12 @@ pub(super) struct Shows {
     pub(super) recorder: Recorder,
 }
 
-/// Since when something has held for each of some streams, by their paths.
+/// Since when a condition has held for each of some streams or broadcasts, by their names.
 #[derive(Default)]
 struct Since(BTreeMap<String, Instant>);
 
 impl Since {
-    /// Takes the streams for which it holds now.
+    /// Takes the names for which the condition holds now.
     fn update(&mut self, paths: impl Iterator<Item = String>) {
         let (before, now) = (std::mem::take(&mut self.0), Instant::now());
         let since = |path: String| (before.get(&path).copied().unwrap_or(now), path);
@@ -56,10 +59,10 @@ impl Shows {
         tokio::join!(self.time_out_for_ever(), self.finish_for_ever());
     }
 
-    /// The name of the Raft log, while this origin leads.
+    /// The name of the Raft log, while this origin leads and the data is not closed after a restore.
     fn led_log(&self) -> Option<u64> {
         let log = self.recorder.broadcasts().setup().log;
-        (self.log.lead.borrow().here && log != 0).then_some(log)
+        (self.log.lead.borrow().here && log != 0 && !self.raft.is_closed()).then_some(log)
     }
 
     async fn time_out_for_ever(&self) {
@@ -76,7 +79,7 @@ impl Shows {
             if std::mem::replace(&mut listed_at, position) != position {
                 awaiting = Vec::from_iter(stage::awaiting_timeout(&tables));
             }
-            let mut running = events::unfinished(&tables, log);
+            let mut running = events::unfinished(&tables);
             running.retain(|broadcast| !broadcast.has_ended);
             let published = if awaiting.is_empty() && running.is_empty() {
                 BTreeSet::new()
@@ -91,12 +94,13 @@ impl Shows {
             unpublished.update(absent.map(model::StreamKey::path));
             running.retain(|broadcast| {
                 matches!(broadcast.row.presence, Presence::Lost | Presence::Left)
+                    || broadcast.row.log != log
                     || unpublished.has_lasted(&broadcast.stream.path(), END_STORED_WITHIN)
             });
             self.log
                 .commit_if_any(&|draft| {
                     for broadcast in &running {
-                        broadcast.review(draft, now_ms());
+                        broadcast.review(draft, log, now_ms());
                     }
                 })
                 .await;
@@ -138,19 +142,24 @@ impl Shows {
 
     /// Listing a recording may wait for a silent origin, so this loop is apart from the timeouts.
     async fn finish_for_ever(&self) {
+        let mut ended = Since::default();
         loop {
             sleep(REVIEW_EVERY).await;
-            let Some(log) = self.led_log() else { continue };
-            for broadcast in events::unfinished(&self.raft.tables(), log) {
-                if broadcast.has_ended {
-                    let _tried_again = boxed(self.finish(&broadcast)).await;
-                }
+            let unfinished = self
+                .led_log()
+                .map(|_| events::unfinished(&self.raft.tables()));
+            let mut unfinished = unfinished.unwrap_or_default();
+            unfinished.retain(|broadcast| broadcast.has_ended);
+            ended.update(unfinished.iter().map(|broadcast| broadcast.key.clone()));
+            for broadcast in &unfinished {
+                let is_overdue = ended.has_lasted(&broadcast.key, TAIL_STORED_WITHIN);
+                let _tried_again = boxed(self.finish(broadcast, is_overdue)).await;
             }
         }
     }
 
     /// Adds the last event of a broadcast that has ended, if its recording is complete.
-    async fn finish(&self, broadcast: &Unfinished) -> Result<(), Error> {
+    async fn finish(&self, broadcast: &Unfinished, is_overdue: bool) -> Result<(), Error> {
         let (row, listing) = (
             &broadcast.row,
             self.recordings.listing(&broadcast.stream).await?,
@@ -159,7 +168,9 @@ impl Shows {
         let mut recorded = sessions.iter().filter_map(|session| session.broadcast);
         let has_successor = recorded.any(|other| other.log == row.log && other.id > row.id);
         let may_grow = state.is_recorded || state.is_live && !state.is_carried;
-        if listing.is_short() || may_grow && !has_successor {
+        let is_unconfirmed = row.ending == Some(Ending::Ended) && row.presence == Presence::OnAir;
+        let may_lack_tail = (is_unconfirmed || !state.is_all()) && !is_overdue;
+        if listing.is_short() || may_lack_tail || may_grow && !has_successor {
             return Ok(());
         }
         let own = sessions.iter().find(|session| {

@@ -257,6 +257,7 @@ fn live_hls_drops_a_broadcast_that_was_closed_on_air_when_its_encoder_goes() {
         });
         until_off_air(api);
         api.must("POST /broadcasts/latest/end?stream=live/choir {}");
+        api.must(r#"POST /channels/choir {"rehearsal":false}"#);
     }
 }
 

@@ -6,7 +6,7 @@ use selvage_cluster_tests::lab::numbered::{
     self, Encoder, FrameId, Manual, RATE, SHORT, frames_of, watched,
 };
 use selvage_cluster_tests::lab::{
-    Api, PLAYER, SOON, Server, Viewer, ports, stays, until, until_costly,
+    Api, PLAYER, Process, SOON, Server, Viewer, ports, stays, until, until_costly,
 };
 use serde_json::json;
 
@@ -198,4 +198,96 @@ fn a_destination_gets_no_earlier_frame_however_rare_key_frames_are() {
             number: 0
         }
     );
+}
+
+#[test]
+fn a_lost_encoder_waits_after_the_end_and_is_no_problem() {
+    let server = serve("problems.stall = '2s'");
+    let (api, edge) = (&server.api, server.rtmp);
+    let mut lost = Manual::publish(edge, "main");
+    lost.send(1, 0..SHORT);
+    until_state(api, "live", 0);
+    drop(lost);
+    api.until("/problems", |problems| {
+        problems.to_string().contains("publisher_lost")
+    });
+    server.tell("broadcast end main latest");
+    api.until("/channels/main", |channel| channel["problems"] == json!([]));
+    let _returned = Encoder::start(edge, "main", "live", 2);
+    until_state(api, "ended", 1);
+}
+
+#[test]
+fn a_frozen_edge_adds_nothing_to_a_broadcast_that_has_ended() {
+    for is_given_up in [false, true] {
+        let (mut site, key) = site(&json!({}));
+        let (api, edge) = (&site.origin_api(0), site.public(1));
+        let encoder = Encoder::start(site.public(0), &key, "live", 1);
+        until("the show is recorded", PLAYER, || {
+            numbered::recorded(edge, "main").is_ok()
+        });
+        site.edges[0].process.freeze();
+        if is_given_up {
+            until("the edge is given up", PLAYER, || {
+                api.ask("GET /streams/live/main").0 == 404
+            });
+        }
+        let ended = encoder.count();
+        assert!([200, 503].contains(&api.ask(END).0));
+        encoder.go_on(2 * RATE);
+        site.edges[0].process.thaw();
+        until("the encoder is disconnected", PLAYER, || {
+            encoder.end().is_some()
+        });
+        assert_eq!(broadcasts(api).len(), 1);
+        stays("the recording is as it was", Duration::from_secs(4), || {
+            let frames = numbered::recorded(edge, "main").unwrap_or_default();
+            frames.iter().all(|frame| frame.number <= ended)
+        });
+    }
+}
+
+#[test]
+fn what_an_edge_delivers_after_a_restore_is_hidden_and_the_old_broadcast_ends() {
+    let (mut site, key) = site(&json!({}));
+    let (api, edge) = (&site.api(1), site.public(1));
+    let encoder = Encoder::start(site.public(0), &key, "live", 1);
+    until_state(api, "live", 0);
+    let show = api.must("GET /broadcasts/latest?stream=live/main")["id"].take();
+    let folder = site.folder.path().display().to_string();
+    site.command(&site.origin_api(0), &format!("backup {folder}/backup.tar"));
+    api.must(r#"POST /channels/main {"rehearsal":true}"#);
+    let rehearsed = encoder.count();
+    encoder.go_on(3 * RATE);
+    site.origins[0].process.kill();
+    site.origins[0].lose_data();
+    let data = site.origins[0].data();
+    let words = format!(
+        "restore {folder}/backup.tar --origin-data {} --token-file {folder}/token",
+        data.display()
+    );
+    Process::selvage("restore", words.split(' '))
+        .wait(PLAYER)
+        .well("restore");
+    site.origins[0].start_again();
+    let api = &site.origin_api(0);
+    until("the edge's frames are stored", PLAYER, || {
+        let stored = numbered::frames_below(&data.join("recordings"));
+        encoder.end().is_some() && stored.iter().any(|frame| frame.number > rehearsed)
+    });
+    site.command(api, "open --yes");
+    until_state(api, "off_air", 0);
+    let log = api.until("/event-log?after=0", |log| {
+        log.to_string().contains("broadcast.ended")
+    });
+    let mut told = log["events"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter(|event| event["node"] == "cluster");
+    assert!(told.all(|event| event["broadcast"] == show), "{log}");
+    stays("the rehearsal is hidden", Duration::from_secs(3), || {
+        let frames = numbered::recorded(edge, "main").unwrap_or_default();
+        frames.iter().all(|frame| frame.number < rehearsed)
+    });
 }

@@ -252,9 +252,10 @@ mod needs_system {
         });
         operator.say("");
         until_said(&mut operator, "stopped");
-        // After a lost connection, the stop would also hold for the next publish.
         first.terminate();
         api.until("/streams", |it| len(&it["streams"]) == 0);
+        // The stop holds until the broadcast ends.
+        api.must("POST /broadcasts/latest/end?stream=live/rec");
         let second = Live::publish(edge, "live", "rec", Pace::default());
         api.until_recorded("live/rec", 2);
         second.leave();

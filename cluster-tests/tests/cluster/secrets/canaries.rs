@@ -16,12 +16,13 @@ use tempfile::TempDir;
 const MARKS: [&str; 2] = ["cnry", "636e7279"];
 
 /// Settings and API fields whose names sound like secrets, but that hold none.
-const PUBLIC: [&str; 11] = [
+const PUBLIC: [&str; 12] = [
     "admin.trace_url",
     "http.public_url",
     "publish.urls.0",
     "link.secret_optional",
     // Switches.
+    "apps.local_files",
     "access.allow.0.token",
     "/channels admit_tokens",
     "/channels/{name} admit_tokens",

@@ -152,6 +152,11 @@ impl Broadcasts {
         Clock { id, zero_ms }
     }
 
+    /// See [`settings::stage::has_missed_end`].
+    pub fn has_missed_end(&self, key: &StreamKey, earlier: Epoch, epoch: Epoch) -> bool {
+        settings::stage::has_missed_end(&self.raft.tables(), key, earlier, epoch)
+    }
+
     /// This origin carries a publish from now on.
     pub(crate) fn note_publish(&self, key: &StreamKey, by: OnLink, seen: Observation) {
         if key.is_rendition() {

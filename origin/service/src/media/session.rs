@@ -205,6 +205,22 @@ impl Session {
             self.refuse(id, Reason::Limit, text);
             return Ok(());
         }
+        let has_missed_end = |earlier| {
+            self.recorder
+                .broadcasts()
+                .has_missed_end(&key, Epoch(earlier), Epoch(epoch))
+        };
+        if [publish.began, publish.completes]
+            .into_iter()
+            .any(has_missed_end)
+        {
+            self.refuse(
+                id,
+                Reason::Invalid,
+                "an operator has ended the broadcast".into(),
+            );
+            return Ok(());
+        }
         let follows = SpanPlace::parse(publish.follows.as_bytes());
         let mut phase = Phase::linked(
             "origin.publish",

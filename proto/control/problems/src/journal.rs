@@ -133,6 +133,11 @@ impl Journal {
             let node = if it.is_cluster_wide { "" } else { &it.node };
             (it.code.clone(), it.subject.clone(), node.to_owned())
         };
+        // No encoder is missed once an operator has ended its broadcast.
+        if event.kind() == "broadcast.ended" && event.what["reason"] == "ended" {
+            self.lost
+                .remove(event.what["stream"].as_str().unwrap_or_default());
+        }
         match event.happening() {
             Some(Happening::StreamBegan {
                 name,

@@ -16,7 +16,7 @@ pub use self::conversion::{convert, unconverted};
 pub(crate) use self::withdrawals::withdrawals;
 use crate::channel::Channel;
 use crate::show::Input;
-use crate::{chat, erasure, events, past, rendition};
+use crate::{chat, erasure, events, past, rendition, rule};
 
 /// How long the row of a broadcast stays after its end, also without a recording.
 const KEPT_MS: u64 = 90 * DAY_MS;
@@ -229,6 +229,22 @@ pub fn change(
 
 /// Stores what an origin has seen of a publish. A repeated call changes nothing.
 pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, setup: Setup) {
+    // An edge outlasts a restore, and continues its publishes under new epochs.
+    let (tables, is_renewal) = (draft.peek(), (Epoch(1)..seen.epoch).contains(&seen.began));
+    let is_foreign = is_renewal
+        && rule::follows_restore(tables)
+        && Channel::of(tables, stream).is_some()
+        && newest(tables, stream).is_none_or(|row| row.log != setup.log);
+    observe_as(draft, stream, (seen, is_foreign), setup);
+}
+
+/// See [`Terms::is_foreign`]. While the data is closed after a restore, no other publish can begin.
+fn observe_as(
+    draft: &mut Draft<'_>,
+    stream: &StreamKey,
+    (seen, is_foreign): (&Observation, bool),
+    setup: Setup,
+) {
     if crate::position(draft.peek()).is_none() || setup.log == 0 {
         return;
     }
@@ -237,6 +253,7 @@ pub fn observe(draft: &mut Draft<'_>, stream: &StreamKey, seen: &Observation, se
     let terms = Terms {
         log: setup.log,
         gap_ms: setup.gap_ms,
+        is_foreign: is_foreign || crate::closure::is_restored(draft.peek()),
         channel: channel.map(|it| match it.settings.rehearsal {
             true => Visibility::Hidden,
             false => visibility(it.settings.private),
@@ -320,8 +337,18 @@ pub fn label(
         at_ms: now_ms,
         ..Observation::default()
     };
-    let seen = [pending, &[implied]].concat();
-    let rows = preview(tables, (stream, segment.epoch), &seen, setup);
+    let mut draft = Draft::new(tables);
+    for seen in pending {
+        observe(&mut draft, stream, seen, setup);
+    }
+    // Unless a row has its publish by now, the segment may be the end of a publish from before a restore.
+    observe_as(
+        &mut draft,
+        stream,
+        (&implied, rule::follows_restore(tables)),
+        setup,
+    );
+    let rows = of_epoch(draft.peek(), stream, segment.epoch, setup.log);
     Some(broadcast::label(&rows, segment).unwrap_or(Label::UNKNOWN))
 }
 

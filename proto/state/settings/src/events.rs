@@ -110,7 +110,8 @@ pub(crate) fn note(
     before: Option<&Broadcast>,
     row: &Broadcast,
 ) {
-    if row.log == 0 || before == Some(row) {
+    let is_foreign = before.is_none() && row.ending == Some(Ending::Ended);
+    if row.log == 0 || is_foreign || before == Some(row) {
         return;
     }
     let known = draft.get::<Course>(key);
@@ -167,7 +168,8 @@ fn store(draft: &mut Draft<'_>, key: &str, known: Option<Course>, course: Course
 /// A broadcast whose last event is still to come.
 #[derive(Clone, Debug)]
 pub struct Unfinished {
-    key: String,
+    /// The key of the broadcast's row.
+    pub key: String,
     /// The broadcast's stream.
     pub stream: StreamKey,
     /// The broadcast's row.
@@ -176,18 +178,15 @@ pub struct Unfinished {
     pub has_ended: bool,
 }
 
-/// The broadcasts of this Raft log whose last event is still to come.
+/// The broadcasts whose last event is still to come, also those that a restore has ended.
 #[must_use]
-pub fn unfinished(tables: &Tables, log: u64) -> Vec<Unfinished> {
+pub fn unfinished(tables: &Tables) -> Vec<Unfinished> {
     let courses = tables.rows::<Course>();
     let courses = courses.filter(|(_, course)| course.phase != Phase::Done);
     let found = courses.filter_map(|(key, course)| {
         Some(Unfinished {
             stream: StreamKey::at_path(VhostName::default_vhost(), &course.stream).ok()?,
-            row: tables
-                .get::<Broadcast>(key)
-                .row
-                .filter(|row| row.log == log)?,
+            row: tables.get::<Broadcast>(key).row?,
             has_ended: course.phase == Phase::Ended,
             key: key.to_owned(),
         })
@@ -198,7 +197,7 @@ pub fn unfinished(tables: &Tables, log: u64) -> Vec<Unfinished> {
 impl Unfinished {
     /// Adds the events that no entry has caused: the pause after a crash, and the end when no encoder returns. Call this only while the
     /// stream has had no publisher for a few seconds, or while the broadcast is not on air.
-    pub fn review(&self, draft: &mut Draft<'_>, now_ms: u64) {
+    pub fn review(&self, draft: &mut Draft<'_>, log: u64, now_ms: u64) {
         let known = draft.get::<Course>(&self.key);
         let (Some(mut course), Some(row)) = (known.clone(), draft.get::<Broadcast>(&self.key))
         else {
@@ -211,7 +210,7 @@ impl Unfinished {
         if course.phase == Phase::OnAir {
             course.add(Phase::Paused, now_ms, event("broadcast.paused", "lost"));
         }
-        let ending = row.ending(row.log, now_ms.saturating_sub(TAKEOVER_MS));
+        let ending = row.ending(log, now_ms.saturating_sub(TAKEOVER_MS));
         if let Some(ending) = ending.filter(|_| course.phase == Phase::Paused) {
             course.add(
                 Phase::Ended,
@@ -257,7 +256,7 @@ fn delivered_key(log: u64) -> String {
     format!("{log:016x}/delivered")
 }
 
-/// Numbers some of the waiting events, and removes those of other Raft logs, which a backup has brought. With `has_webhook`, events go
+/// Numbers some of the waiting events, and removes the numbered ones that a backup has brought. With `has_webhook`, events go
 /// on waiting rather than displace one that the webhook lacks.
 pub fn number(draft: &mut Draft<'_>, log: u64, has_webhook: bool) {
     let tables = draft.peek().clone();
@@ -274,11 +273,8 @@ pub fn number(draft: &mut Draft<'_>, log: u64, has_webhook: bool) {
         }
     }
     let delivered = delivered(&tables, log).filter(|_| has_webhook);
-    let is_foreign =
-        |key: &str| (tables.get::<Broadcast>(key).row).is_some_and(|row| row.log != log);
     let courses = tables.rows::<Course>();
-    let mut courses =
-        Vec::from_iter(courses.filter(|(_, course)| last == 0 || !course.waiting.is_empty()));
+    let mut courses = Vec::from_iter(courses.filter(|(_, course)| !course.waiting.is_empty()));
     // The keys put a stream's newest broadcast first.
     courses.reverse();
     for (key, course) in courses {
@@ -286,10 +282,6 @@ pub fn number(draft: &mut Draft<'_>, log: u64, has_webhook: bool) {
         if draft.bytes() >= STEP_BYTES || delivered.is_some_and(|until| last + count > until + KEPT)
         {
             break;
-        }
-        if is_foreign(key) {
-            draft.remove::<Course>(key);
-            continue;
         }
         for event in &course.waiting {
             last += 1;

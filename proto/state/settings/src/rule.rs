@@ -57,6 +57,11 @@ fn restored_at(tables: &Tables) -> LogIndex {
     all.max().unwrap_or_default()
 }
 
+/// Whether this Raft log was restored from a backup, however long ago.
+pub(crate) fn follows_restore(tables: &Tables) -> bool {
+    tables.keys::<RestoredAt>("").next().is_some()
+}
+
 /// All rules, in the order of their names.
 #[must_use]
 pub fn all(tables: &Tables) -> Vec<Stored> {

@@ -52,8 +52,8 @@ pub enum Input {
 pub struct Situation {
     /// The channel has *Start by hand*.
     pub is_manual: bool,
-    /// The encoder of the open broadcast. [`Presence::Left`] without such a broadcast.
-    pub encoder: Presence,
+    /// The encoder of the open broadcast. `None` without such a broadcast.
+    pub encoder: Option<Presence>,
 }
 
 impl State {
@@ -81,7 +81,10 @@ impl State {
         use State::{Ended, Holding, Live, OffAir, Paused, Rehearsal, StartingSoon};
 
         let Situation { is_manual, encoder } = situation;
-        let (is_sending, has_left) = (encoder == Presence::OnAir, encoder == Presence::Left);
+        let (is_sending, has_left) = (
+            encoder == Some(Presence::OnAir),
+            matches!(encoder, None | Some(Presence::Left)),
+        );
         let idle = if is_manual { Rehearsal } else { OffAir };
         let closed = if is_manual { Rehearsal } else { Ended };
         #[rustfmt::skip]
@@ -90,6 +93,7 @@ impl State {
             (_,                               Rehearse)                    => Rehearsal,
 
             (Rehearsal | Ended,               GoLive) if is_sending        => Live,
+            (Ended,                           GoLive) if encoder.is_some() => Paused,
             (Rehearsal | Ended,               GoLive)                      => OffAir,
             (Holding,                         GoLive)                      => StartingSoon,
 
@@ -99,6 +103,7 @@ impl State {
             (_,                               StartSoon)                   => StartingSoon,
 
             (Holding,                         TakeOffAir | End)            => closed,
+            (StartingSoon,                    TakeOffAir) if !is_manual && encoder.is_some() => Paused,
             (StartingSoon,                    TakeOffAir)                  => idle,
 
             (Rehearsal | Ended,               End)                         => self,

@@ -7,11 +7,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use access::channel::ChannelName;
 use ledger::tables::{Draft, Tables};
 use model::{Epoch, StreamKey};
+use recording::Started;
 use recording::broadcast::{Broadcast, Ending, Presence};
 
 use crate::channel::{Changes, Channel, Job};
 use crate::show::{Input, State};
-use crate::{Refusal, broadcast, record, rendition};
+use crate::{Refusal, broadcast, closure, record, rendition};
 
 /// The stages of all channels, by the paths of their streams.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -51,12 +52,14 @@ pub fn all(tables: &Tables) -> Stages {
 /// The state of a channel's show at a wall time.
 #[must_use]
 pub fn state(tables: &Tables, stream: &StreamKey, row: &Channel, now_ms: u64) -> State {
-    let open = broadcast::newest(tables, stream).filter(|newest| is_open(newest, now_ms));
-    row.state(open.as_ref())
+    row.state(open_broadcast(tables, stream, now_ms).as_ref())
 }
 
-fn is_open(row: &Broadcast, now_ms: u64) -> bool {
-    row.ending(row.log, now_ms).is_none() || row.awaits_successor()
+/// A restore ends every broadcast. The row `Started` names the former log until just after that, while the data is closed.
+fn open_broadcast(tables: &Tables, stream: &StreamKey, now_ms: u64) -> Option<Broadcast> {
+    let row = broadcast::newest(tables, stream).filter(|_| !closure::is_restored(tables))?;
+    let log = (tables.get::<Started>("").row).map_or(row.log, |started| started.log);
+    (row.ending(log, now_ms).is_none() || row.log == log && row.awaits_successor()).then_some(row)
 }
 
 /// Carries out the part of a request that concerns the show, and takes that part out of `changes`.
@@ -76,7 +79,8 @@ pub(crate) fn handle_request(
     }
     let newest = broadcast::read_newest(draft, stream);
     let id = newest.as_ref().map_or(0, |newest| newest.id.0);
-    let open = newest.as_ref().filter(|newest| is_open(newest, now_ms));
+    let open = open_broadcast(draft.peek(), stream, now_ms);
+    let open = open.as_ref();
     let before = row.state(open);
     if manual_start == Some(!row.settings.manual_start) {
         row.settings.manual_start ^= true;
@@ -115,7 +119,7 @@ pub fn note_end(
     (encoder, last): (Epoch, Epoch),
     now_ms: u64,
 ) {
-    let open = broadcast::newest(draft.peek(), stream).filter(|newest| is_open(newest, now_ms));
+    let open = open_broadcast(draft.peek(), stream, now_ms);
     Channel::edit(draft, stream, |row| {
         let _never_refused = row.handle(open.as_ref(), Input::End);
         row.cues.ended = Some((encoder.0, last.0));
@@ -186,6 +190,14 @@ pub fn time_out(
 pub fn is_over(tables: &Tables, stream: &StreamKey) -> bool {
     broadcast::newest(tables, stream).is_some_and(|newest| newest.ending == Some(Ending::Ended))
         && Channel::of(tables, stream).is_some_and(|row| !row.settings.starting_soon)
+}
+
+/// Whether a publisher that was on air under the epoch `earlier` has missed the end of its broadcast, and goes on under `epoch`.
+/// That happens at an edge that was frozen or cut off.
+#[must_use]
+pub fn has_missed_end(tables: &Tables, stream: &StreamKey, earlier: Epoch, epoch: Epoch) -> bool {
+    let ended = Channel::of(tables, stream).and_then(|row| row.cues.ended);
+    ended.is_some_and(|(_, last)| (1..=last).contains(&earlier.0) && last < epoch.0)
 }
 
 /// Whether an operator has ended the broadcast of this publish. Such a publish is not lost, so nobody waits for its return.

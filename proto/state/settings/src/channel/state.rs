@@ -25,7 +25,7 @@ impl Channel {
     pub(crate) fn handle(&mut self, open: Option<&Broadcast>, input: Input) -> Result<(), Refusal> {
         let situation = Situation {
             is_manual: self.settings.manual_start,
-            encoder: open.map_or(Presence::Left, |open| open.presence),
+            encoder: open.map(|open| open.presence),
         };
         let next = self.state(open).after(input, situation)?;
         self.settings.rehearsal = next == State::Rehearsal;

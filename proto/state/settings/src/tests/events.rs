@@ -11,9 +11,9 @@ impl Log {
     fn told(&mut self, seconds: u64, is_published: bool) -> Vec<String> {
         let now_ms = (NOW + seconds) * 1_000;
         let lead = |draft: &mut crate::Draft<'_>| {
-            for broadcast in events::unfinished(draft.peek(), SETUP.log) {
+            for broadcast in events::unfinished(draft.peek()) {
                 if !is_published {
-                    broadcast.review(draft, now_ms);
+                    broadcast.review(draft, SETUP.log, now_ms);
                 }
                 broadcast.finish(draft, Some((3, 99)), now_ms);
             }

@@ -40,6 +40,8 @@ fn situations() -> impl Iterator<Item = Situation> {
         Presence::Left,
     ];
     all.into_iter()
+        .map(Some)
+        .chain([None])
         .flat_map(|encoder| [false, true].map(|is_manual| Situation { is_manual, encoder }))
 }
 
@@ -59,7 +61,7 @@ fn every_pair_of_state_and_input_keeps_what_an_operator_has_closed() {
             let Ok(next) = state.after(input, situation) else {
                 assert_eq!(
                     (input, situation.encoder),
-                    (Input::StartSoon, Presence::OnAir),
+                    (Input::StartSoon, Some(Presence::OnAir)),
                     "{case}"
                 );
                 continue;
@@ -78,7 +80,11 @@ fn every_pair_of_state_and_input_keeps_what_an_operator_has_closed() {
                 | Input::EncoderLeaves => false,
             };
             assert!(may_open || !is_closed(state) || is_closed(next), "{case}");
-            if input == Input::End && situation.encoder != Presence::Left {
+            if input == Input::End
+                && situation
+                    .encoder
+                    .is_some_and(|encoder| encoder != Presence::Left)
+            {
                 assert!(is_closed(next), "{case}");
             }
             assert_eq!(next.after(input, situation), Ok(next), "{case} again");
@@ -105,7 +111,7 @@ impl Show {
         let open = newest.filter(|row| row.ending.is_none());
         Situation {
             is_manual: self.log.row("a").settings.manual_start,
-            encoder: open.map_or(Presence::Left, |row| row.presence),
+            encoder: open.map(|row| row.presence),
         }
     }
 
@@ -181,8 +187,6 @@ proptest! {
             let expected = before.after(input, situation);
             prop_assert_eq!(show.take(input, is_lost), expected.is_ok());
             match expected {
-                // The poster may have covered the pause of a broadcast.
-                Ok(State::OffAir) if before.shows_poster() && show.state(0) == State::Paused => {}
                 Ok(next) => prop_assert_eq!(show.state(0), next, "{:?} {:?}", before, input),
                 Err(_) => prop_assert_eq!(show.log.row("a"), row),
             }

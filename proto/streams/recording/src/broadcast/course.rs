@@ -84,6 +84,8 @@ pub struct Terms {
     pub gap_ms: u64,
     /// The visibility of the stream's channel, if there is a channel. A channel in rehearsal is [`Visibility::Hidden`].
     pub channel: Option<Visibility>,
+    /// The publish may have begun under the Raft log that a restore has replaced. This log does not know who could watch it.
+    pub is_foreign: bool,
 }
 
 /// How often a running publish is observed again. After a crash, the pause counts from the last observation.
@@ -102,7 +104,11 @@ pub fn observe(
     terms: &Terms,
 ) -> Vec<Broadcast> {
     let is_wanted = !seen.is_fallback && (seen.is_recorded || terms.channel.is_some());
-    let opened = is_wanted.then(|| open(seen.epoch, seen, terms));
+    let mut opened = is_wanted.then(|| open(seen.epoch, seen, terms));
+    if let Some(row) = opened.as_mut().filter(|_| terms.is_foreign) {
+        (row.is_hidden, row.is_private, row.ending) = (true, true, Some(Ending::Ended));
+        row.stop = newest.and_then(|(before, _)| before.stop);
+    }
     let Some((before, version)) = newest.filter(|(it, _)| it.log == terms.log) else {
         return Vec::from_iter(opened);
     };

@@ -12,6 +12,7 @@ const TERMS: Terms = Terms {
     log: 7,
     gap_ms: 300_000,
     channel: Some(Visibility::Public),
+    is_foreign: false,
 };
 
 /// A publish that is lost at once. Its epoch is the number of seconds since [`NOW`].
