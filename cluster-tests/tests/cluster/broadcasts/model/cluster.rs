@@ -396,6 +396,14 @@ impl World {
             .collect();
         let row = (!past.is_empty()).then(|| *self.dice.pick(&past))?;
         let id = row["id"].as_u64().unwrap();
+        // The last segment of a broadcast that ended within a publish is stored a moment after that end.
+        until_costly("the recording is complete", PLAYER, || {
+            let log = must(&api, "GET /event-log?after=0&limit=1000");
+            let mut events = log["events"].as_array().unwrap().iter();
+            let is_ready =
+                |event: &Value| event["type"] == "recording.ready" && event["broadcast"] == id;
+            events.any(is_ready).then_some(())
+        });
         let frames = until_ok(SOON, || stored(&api, &format!("/broadcasts/{id}/segments")));
         Some((id, row["visibility"].clone(), frames))
     }
